@@ -16,6 +16,7 @@
 //! this host, in this boot, under the order's token. A start that was done or refused never runs again under that
 //! token.
 
+mod disks;
 mod feeder;
 mod guard;
 mod guest_watch;
@@ -26,6 +27,9 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::disks::{
+    DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks, QUESTION_DISKS_MAX, disk_key,
+};
 pub use self::feeder::{Feeder, FeederDuty};
 pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
 pub use self::guest_watch::{GuestWatch, Pulse};

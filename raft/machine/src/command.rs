@@ -18,6 +18,7 @@ pub use self::report::{AgentReport, InstanceReport};
 pub(crate) use self::report::{moving_guests, postdates, predates, present_guests};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::added::Added;
+use crate::definitions::DefinitionReport;
 use crate::desired::ReconcileStep;
 use crate::device::Level;
 use crate::findings::FindingChange;
@@ -388,6 +389,15 @@ pub enum Change {
     Reconcile(Vec<(InstanceId, ReconcileStep)>),
     /// Dates the failure of hosts by the last heartbeats that a controller had before it stopped, by incident.
     LastHeard(Vec<(u64, WallMillis)>),
+    /// Stores the leftovers and snapshot records that an agent has reported.
+    Definitions {
+        /// Its host.
+        host: HostId,
+        /// The boot that it runs in.
+        boot: BootId,
+        /// What it has found.
+        report: DefinitionReport,
+    },
 }
 
 /// Where a host belongs, how to probe it and how to fence it.

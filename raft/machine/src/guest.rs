@@ -3,6 +3,7 @@
 //! A guest's *owner* is the only host that may run it. Its *definition* is its libvirt XML, and its *tag* is the
 //! cluster's metadata in that XML. `state/guest.rs` has the code that changes these types.
 
+mod disk_address;
 mod migration;
 mod record;
 mod request;
@@ -15,6 +16,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::disk_address::SegmentPaths;
 pub use self::migration::Migration;
 pub use self::record::{Correction, RecordFacts, RecordOrigin, Uplink};
 pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange, is_lock_conflict};

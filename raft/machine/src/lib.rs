@@ -64,6 +64,7 @@
 // The state layer.
 mod added;
 mod command;
+pub mod definitions;
 pub mod desired;
 mod device;
 mod drill;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::added::Added;
+use crate::definitions::{DefinitionPatch, SegmentDefinitions};
 use crate::fallback::{FencingOptions, FencingPatch};
 use crate::id::{LocationId, RuleId, SegmentId};
 use crate::monitor::GuestCheckTiming;
@@ -193,6 +194,8 @@ pub enum PolicyChange {
     Location { location: LocationId, patch: Inheritable },
     /// Deletes a location that has no segment.
     LocationDelete(LocationId),
+    /// Changes what a segment's agents may do with leftovers and snapshot records.
+    Definitions { segment: SegmentId, patch: DefinitionPatch },
 }
 
 /// What a [`PolicyChange`] did.
@@ -208,4 +211,6 @@ pub enum PolicyEvent {
     Rule { rule: Box<PlacementRule>, text: String },
     /// A rule was deleted.
     RuleDeleted(RuleId),
+    /// A segment has these options for leftovers and snapshot records.
+    Definitions(SegmentDefinitions),
 }

@@ -14,6 +14,7 @@ mod bmc_heartbeat;
 mod capacity;
 mod condition;
 mod custody;
+mod disks;
 pub(crate) mod drain;
 mod fallback;
 mod feasibility;
@@ -42,6 +43,7 @@ mod what_if;
 
 pub use bmc_heartbeat::{TIMER_INTERVAL, TIMER_STOPPED_AFTER, TimerEvidence};
 pub use capacity::{Capacity, Limit, Shortfall, Tolerance, capacity, tolerances};
+pub use disks::DiskIndex;
 pub use drain::{DrainStep, plan_drain, plan_move, plan_restore};
 pub use feasibility::check_feasible;
 pub use liveness::{changed_votes, judge, judge_changes, late_after, outage, suspects};

@@ -54,6 +54,7 @@ pub use check::InvariantViolation;
 pub(crate) use cluster::REARMED;
 pub use cluster::{Cluster, Controller, JoinToken, JoinTokenState, NEVER_ARMED, REQUESTS_MAX, Rearm, StoredReply};
 pub use digest::Digest;
+pub(crate) use digest::fingerprint;
 pub use facts::AgentFacts;
 pub(crate) use fence::unclear_since;
 pub use fence::{Fence, Permit, Proof, ProofClass, Stage};
@@ -75,6 +76,7 @@ pub use unlisted::UnlistedHosts;
 pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route, TargetFailures};
 pub use self::openstack::notification::{Notification, Settled};
 use crate::command::{Actor, Command};
+use crate::definitions::{HostDefinitions, SegmentDefinitions};
 use crate::desired::DesiredState;
 use crate::event::{Event, EventRecord};
 use crate::findings::FindingRecord;
@@ -126,6 +128,8 @@ pub struct State {
     key_rotation: Table<(), KeyRotation>,
     incidents: Indexed<u64, Incident, incidents::Group>,
     desired: Indexed<InstanceId, DesiredState, desired::Group>,
+    definitions: Indexed<HostId, HostDefinitions, guest::leftovers::Group>,
+    segment_definitions: Table<SegmentId, SegmentDefinitions>,
     journal: journal::Journal,
 }
 

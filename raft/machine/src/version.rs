@@ -46,6 +46,7 @@
 //! | 6 | segments that protect all their guests; hosts report their watchdog |
 //! | 6 | a second crash counts without a report of the run; a guest that waits to start prevents its host's removal |
 //! | 7 | guests' and servers' desired states, and the reconciler; every outage is an incident |
+//! | 7 | leftovers, stale records and snapshot records; short-lived guests leave no row |
 
 mod change;
 mod guest;
@@ -173,6 +174,8 @@ impl Version {
     pub(crate) const KEEPS_WAITING_GUESTS: Self = Self(6);
     /// From this one on each protected guest has a desired state, and the reconciler asks for its starts.
     pub const KEEPS_DESIRED_STATES: Self = Self(7);
+    /// From this one on the start guard asks about disks, and the log has leftovers and snapshot records.
+    pub const GUARDS_DISKS: Self = Self(7);
 }
 
 /// Returns the newest of the versions that the parts of a value need.
@@ -238,6 +241,7 @@ impl Event {
                 GuestEvent::ProtectionLost => Version::RECORDS_GUESTS,
                 GuestEvent::EvacuationFailed(_) | GuestEvent::MigrationAsked => Version::FOLLOWS_SERVERS,
                 GuestEvent::Down(_) => Version::KEEPS_DESIRED_STATES,
+                GuestEvent::RecordsLeftBehind(_) => Version::GUARDS_DISKS,
                 GuestEvent::StartedTwice => Version::NAMES_SECOND_STARTS,
                 GuestEvent::Done(GuestAction::ConfirmDisks) => Version::KEEPS_RESTORED_GUESTS,
                 GuestEvent::Done(GuestAction::Correct(_)) => Version::ASKS_TARGETS,
@@ -247,6 +251,7 @@ impl Event {
             Self::InstanceStays { why: Stay::FailedTooOften, .. } => Version::FOLLOWS_SERVERS,
             Self::InstanceStays { why: Stay::OrderFailed, .. } => Version::FINISHES_EVACUATIONS,
             Self::PolicyChanged(PolicyEvent::Rule { .. } | PolicyEvent::RuleDeleted(_)) => Version::PLANS_PLACEMENT,
+            Self::PolicyChanged(PolicyEvent::Definitions(_)) => Version::GUARDS_DISKS,
             Self::PolicyChanged(_) => Version::PROTECTS_HOSTS,
             Self::FindingChanged(_) => Version::RECORDS_FINDINGS,
             Self::HostFenced { proof: Proof::StorageBlocked { .. } | Proof::LeaseExpired { .. }, .. }

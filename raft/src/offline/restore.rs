@@ -181,6 +181,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         | Record::StateCopy(_)
         | Record::Forgotten(_)
         | Record::Segment(_)
+        | Record::SegmentDefinitions(_)
         | Record::Event(_)
         | Record::Certificates(_)
         | Record::Authority(_) => Some(record),
@@ -190,6 +191,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         | Record::Host(_)
         | Record::Instance(_)
         | Record::DesiredState(_)
+        | Record::Definitions(_)
         | Record::Fence(_)
         | Record::Request(_)
         | Record::Notification(_)

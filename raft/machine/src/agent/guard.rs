@@ -46,7 +46,7 @@ pub struct Custody {
     pub mode: CustodyMode,
     /// Whether the cluster version stores the details of reports.
     pub takes_details: bool,
-    /// The guests that the host lists.
+    /// The guests that the host lists, and its protected ones.
     pub guests: BTreeMap<InstanceId, Ownership>,
     /// The requests that are due, highest priority first.
     pub requests: Vec<(InstanceId, Token)>,

@@ -121,6 +121,8 @@ pub enum GuestEvent {
     StartedTwice,
     /// It should run, and is down for this reason.
     Down(OutageCause),
+    /// It was recovered without these records of snapshots and checkpoints, which its former host has.
+    RecordsLeftBehind(String),
 }
 
 impl GuestAction {

@@ -1,5 +1,8 @@
 //! Desired states in words: what a guest should do and why, what has happened to it, and what comes next.
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+
 use super::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::desired::{DesiredState, GuestOutage, Intent, OutageCause};
 use crate::health::protection::Code;
@@ -8,6 +11,7 @@ use crate::openstack::restart::RestartEnding;
 use crate::outcome::InstanceState;
 use crate::policy::reconciler::{NextStep, next_step, servers};
 use crate::state::desired::{GIVE_UP_AFTER, StartHold};
+use crate::state::guest::disks::name_on_host;
 use crate::state::guest::migration::offline::offline_obstacle;
 use crate::state::{Cluster, Host, Instance, RecoveryStage, State};
 use crate::time::{ClusterTime, Millis, WallMillis, span};
@@ -336,6 +340,7 @@ fn advise_on_failed_starts(state: &State, finding: Finding, guest: &Instance, ou
 /// Adds the findings about guests that should stay stopped: those that still run, and those that a boot would start.
 pub(super) fn check_stopped_guests(state: &State, findings: &mut Findings) {
     let was_armed = state.cluster().is_some_and(Cluster::was_armed);
+    let by_image = LazyCell::new(|| guests_by_image(state));
     for guest in state.instances().filter(|guest| guest.ha_enabled && !guest.is_unconfirmed()) {
         let Some(desired) = state.desired_state(&guest.id).filter(|desired| !desired.should_run()) else { continue };
         let Some(owner) = state.host(&guest.owner) else { continue };
@@ -347,10 +352,40 @@ pub(super) fn check_stopped_guests(state: &State, findings: &mut Findings) {
                 .meaning("If its host dies, it stays down.")
                 .advise(advice, [Op::StartGuest.plain(), Op::StopGuest.with("--force")]);
             findings.add(finding.after(SHUTDOWN_TIME));
+        } else if let Some(finding) = duplicate(state, guest, &by_image) {
+            findings.add(finding);
         } else if was_armed && guest.has_autostart() && state.is_at_rest(guest) {
             findings.add(starts_at_boot(guest, owner));
         }
     }
+}
+
+/// Guests by the last parts of their images' names.
+type ByImage<'a> = BTreeMap<&'a str, Vec<&'a Instance>>;
+
+fn guests_by_image(state: &State) -> ByImage<'_> {
+    let mut guests = ByImage::new();
+    for guest in state.instances() {
+        guest.guarded_files().for_each(|file| guests.entry(file.image_name()).or_default().push(guest));
+    }
+    guests
+}
+
+/// Names a stopped guest that has another's disk. If it has autostart, which is held back, a person must choose.
+fn duplicate(state: &State, guest: &Instance, by_image: &ByImage<'_>) -> Option<Finding> {
+    if guest.tracking.undefined {
+        return None;
+    }
+    let mut candidates = guest.exclusive_disks().filter_map(|disk| by_image.get(disk.image_name())).flatten();
+    let (other, disk) = candidates.find_map(|other| Some((other, state.disk_taken_from(guest, other)?)))?;
+    let text = format!("{} would write the {disk} of {}", name_on_host(guest), name_on_host(other));
+    let finding = if guest.has_autostart() {
+        Finding::new(Code::Misconfigured, guest, format!("{text}, so its autostart is held back"))
+    } else {
+        Finding::note(Code::Misconfigured, Subject::from(guest), text)
+    };
+    let advice = "If it is a duplicate, run 'virsh undefine {id}' on its host, without removing its storage.";
+    Some(finding.plural("stopped guests have the disks of other guests").advise(advice, []))
 }
 
 fn starts_at_boot(guest: &Instance, owner: &Host) -> Finding {

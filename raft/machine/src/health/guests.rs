@@ -96,16 +96,26 @@ pub(super) fn check(state: &State, problems: &[GuestProblem], assessment: &Asses
         });
     }
     desired::check_stopped_guests(state, findings);
+    check_stale_records(state, findings);
     for guest in state.instances().filter(|guest| *guest.tracking.lost_protection && !guest.tracking.undefined) {
-        let text =
-            format!("{} is no longer protected: its definition on {} has no usable tag", guest.name, guest.owner);
+        let text = match problem_of(guest) {
+            Some(problem) => format!("{} is no longer protected on {}: {problem}", guest.name, guest.owner),
+            None => {
+                format!("{} is no longer protected: its definition on {} has no usable tag", guest.name, guest.owner)
+            }
+        };
         let finding = Finding::new(Code::ProtectionLost, guest, text)
             .advise("Run {} (or off).", [Op::SetGuest.with("--protection on")]);
         // Its agent may be writing the tag again.
         findings.add(finding.after(RESTART_GRACE));
     }
     for guest in state.instances().filter(|guest| state.lacks_default_protection(guest)) {
-        let mut text = format!("{} has no usable tag, although its segment protects all guests", guest.name);
+        let mut text = match problem_of(guest) {
+            Some(problem) => {
+                format!("{} is not protected, although its segment protects all guests: {problem}", guest.name)
+            }
+            None => format!("{} has no usable tag, although its segment protects all guests", guest.name),
+        };
         if !guest.tracking.failure.is_empty() {
             text += &format!(": {}", guest.tracking.failure);
         }
@@ -113,6 +123,39 @@ pub(super) fn check(state: &State, problems: &[GuestProblem], assessment: &Asses
             .plural("guests have no usable tag, although their segment protects all guests")
             .advise("Run {} (or off).", [Op::SetGuest.with("--protection on")]);
         findings.add(finding.after(RESTART_GRACE));
+    }
+}
+
+/// Returns what the agent has found wrong with a guest's tag or definition, or which limit it is past.
+fn problem_of(guest: &Instance) -> Option<&str> {
+    guest.details.as_ref().map(|details| details.problem.as_str()).filter(|problem| !problem.is_empty())
+}
+
+/// Finds the guests that were recovered on other disks than they had last written.
+fn check_stale_records(state: &State, findings: &mut Findings) {
+    let list = |paths: BTreeSet<&String>| match Vec::from_iter(paths.into_iter().map(String::as_str)).join(", ") {
+        none if none.is_empty() => "no such disk".to_string(),
+        paths => paths,
+    };
+    for former in state.hosts_with_newer_disks() {
+        for (id, departure) in &former.departures {
+            let (Some(guest), Some(other)) = (state.instance(id), departure.other_disks()) else { continue };
+            if state.why_order_is_stale(guest).is_some() {
+                // Its start is being called off.
+                continue;
+            }
+            let text = format!(
+                "{} was recovered on {}, but its definition on {} named {}, which may have its last writes",
+                guest.name,
+                list(departure.recorded.paths.difference(&other.paths).collect()),
+                former.host,
+                list(other.paths.difference(&departure.recorded.paths).collect()),
+            );
+            let advice = "Run {}, and copy both images before you choose one. To use the one that its former host names, \
+                          put that into its definition with 'virsh edit {id}' on its present host, and start it. To keep \
+                          the present one, accept this finding.";
+            findings.add(Finding::new(Code::StaleRecord, guest, text).advise(advice, [Op::StopGuest.plain()]));
+        }
     }
 }
 

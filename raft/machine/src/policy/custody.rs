@@ -85,10 +85,14 @@ fn libvirt_custody(state: &State, host: &Host, boot: BootId, listed: &[InstanceI
         return Custody { mode, ..Custody::default() };
     }
     let outdated = state.instances_of(&host.id).filter(|guest| guest.tracking.definition_outdated);
+    // An agent that has just started must know which guests are protected before it lists any. And the start guard must
+    // know whose disks are this host's, also once their definition is gone.
+    let own = state.instances_of(&host.id).filter(|guest| guest.ha_enabled && state.guards_disks());
+    let guests = BTreeSet::from_iter(own.map(|guest| guest.id).chain(listed.iter().copied()));
     Custody {
         mode,
         takes_details: true,
-        guests: listed.iter().map(|id| (*id, ownership_for_custody(state, host, boot, *id))).collect(),
+        guests: guests.into_iter().map(|id| (id, ownership_for_custody(state, host, boot, id))).collect(),
         requests: due_requests_by_priority(state, host, boot),
         definitions_wanted: outdated.map(|guest| guest.id).collect(),
         unit_restarts: monitor::ordered_restarts(state, host),

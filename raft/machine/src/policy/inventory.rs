@@ -36,7 +36,7 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
         return postdates(report.as_of, since);
     }
 
-    if !matches_facts(stored, report) {
+    if !matches_facts(stored, report) || state.has_news_of_definitions(id, report) {
         return true;
     }
     if report.instances.iter().any(|listed| guest_differs(state, host, stored, report, listed)) {

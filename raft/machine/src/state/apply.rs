@@ -177,6 +177,7 @@ fn dispatch(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::Finding(change) => findings::change(state, command, change),
         Change::StateCopy { host, upload } => guest::state_copy::store(state, at, command.wall, host, upload),
         Change::Placement(change) => placement::change(state, at, change),
+        Change::Definitions { host, boot, report } => guest::leftovers::store_report(state, host, *boot, report),
         Change::Reconcile(steps) => desired::steps::apply(state, at, steps),
         Change::LastHeard(signs) => incidents::date_by_last_heartbeats(state, signs),
         Change::InstanceForget { instance } => guest::forget(state, at, *instance),

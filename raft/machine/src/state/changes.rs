@@ -8,6 +8,7 @@ use super::{
     Notification, State, StoredReply, journal,
 };
 use crate::command::Actor;
+use crate::definitions::{HostDefinitions, SegmentDefinitions};
 use crate::desired::DesiredState;
 use crate::event::EventRecord;
 use crate::findings::FindingRecord;
@@ -76,6 +77,10 @@ pub enum Record {
     Incident(Incident),
     /// A guest's desired state.
     DesiredState(DesiredState),
+    /// The leftovers and snapshot records on a host.
+    Definitions(HostDefinitions),
+    /// A segment's options for those.
+    SegmentDefinitions(SegmentDefinitions),
 }
 
 /// The key of a row.
@@ -129,6 +134,10 @@ pub enum RecordKey {
     Incident(u64),
     /// A guest's desired state.
     DesiredState(InstanceId),
+    /// The leftovers and snapshot records on a host.
+    Definitions(HostId),
+    /// A segment's options for those.
+    SegmentDefinitions(SegmentId),
 }
 
 impl Record {
@@ -159,6 +168,8 @@ impl Record {
             Self::KeyRotation(_) => RecordKey::KeyRotation,
             Self::Incident(row) => RecordKey::Incident(row.number),
             Self::DesiredState(row) => RecordKey::DesiredState(row.instance),
+            Self::Definitions(row) => RecordKey::Definitions(row.host.clone()),
+            Self::SegmentDefinitions(row) => RecordKey::SegmentDefinitions(row.segment.clone()),
         }
     }
 }
@@ -191,6 +202,8 @@ impl State {
         records.extend(self.key_rotation.values().cloned().map(Record::KeyRotation));
         records.extend(self.incidents.values().cloned().map(Record::Incident));
         records.extend(self.desired.values().cloned().map(Record::DesiredState));
+        records.extend(self.definitions.values().cloned().map(Record::Definitions));
+        records.extend(self.segment_definitions.values().cloned().map(Record::SegmentDefinitions));
         records
     }
 
@@ -226,6 +239,8 @@ impl State {
                 Record::KeyRotation(row) => state.key_rotation.load((), row),
                 Record::Incident(row) => state.incidents.load(row.number, row),
                 Record::DesiredState(row) => state.desired.load(row.instance, row),
+                Record::Definitions(row) => state.definitions.load(row.host.clone(), row),
+                Record::SegmentDefinitions(row) => state.segment_definitions.load(row.segment.clone(), row),
             }
         }
         journal::begin(&mut state);
@@ -266,6 +281,8 @@ impl State {
         take!(key_rotation, KeyRotation, |()| RecordKey::KeyRotation);
         take!(incidents, Incident, RecordKey::Incident);
         take!(desired, DesiredState, RecordKey::DesiredState);
+        take!(definitions, Definitions, RecordKey::Definitions);
+        take!(segment_definitions, SegmentDefinitions, RecordKey::SegmentDefinitions);
         changes
     }
 }

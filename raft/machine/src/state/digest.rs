@@ -75,6 +75,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.desired.len() > 0 {
         feed!(desired);
     }
+    if state.definitions.len() + state.segment_definitions.len() > 0 {
+        feed!(definitions, segment_definitions);
+    }
     Digest(fnv.0)
 }
 
@@ -83,6 +86,14 @@ pub(super) fn of(value: &impl Hash) -> Digest {
     let mut fnv = Fnv(OFFSET);
     value.hash(&mut fnv);
     Digest(fnv.0)
+}
+
+/// Returns a short digest of a value.
+pub(crate) fn fingerprint(value: &impl Hash) -> u64 {
+    let mut fnv = Fnv(OFFSET);
+    value.hash(&mut fnv);
+    // The low half alone does not depend on every bit of the input.
+    fnv.finish() ^ Fnv(fnv.0 >> 64).finish()
 }
 
 const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;

@@ -131,6 +131,11 @@ fn announce(record: &mut FindingRecord, subjects: BTreeMap<String, String>) -> B
     new_subjects
 }
 
+/// Ends the acceptance of a finding about which there is more to know than when it was accepted.
+pub(super) fn end_acceptance(state: &mut State, code: &str, subject: &str) {
+    update(state, code, |record| record.accepted.remove(subject));
+}
+
 /// Removes the announcements of subjects, and returns those that had one, with their names.
 fn withdraw(record: &mut FindingRecord, subjects: &BTreeSet<String>) -> BTreeMap<String, String> {
     subjects.iter().filter_map(|subject| record.announced.remove_entry(subject)).collect()

@@ -12,6 +12,7 @@
 //! | `boot`, `outage`, `copies` | guests of a host that reboots or returns from a fence |
 //! | `storage`, `segment_storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
 //! | `lost_settings`, `forgotten` | old definitions that turn up again |
+//! | `leftovers` | definitions on former hosts, stale records, and snapshot records |
 //! | `protect_all` | segments that protect all their guests |
 //! | `restored` | guests after a restore of the cluster |
 //! | `presence` | whether a guest really runs |
@@ -22,6 +23,7 @@ mod copies;
 pub(crate) mod crash;
 pub(crate) mod disks;
 mod forgotten;
+pub(crate) mod leftovers;
 pub(super) mod lost_settings;
 pub(crate) mod migration;
 mod outage;
@@ -267,6 +269,7 @@ pub(super) fn apply_absences_and_results(
     report: &AgentReport,
 ) -> Vec<Event> {
     update_undefined_flags(state, host, report);
+    remove_short_lived_guests(state, host);
 
     let Some(details) = report.details.as_ref() else { return Vec::new() };
     let mut events = Vec::new();
@@ -286,6 +289,24 @@ fn update_undefined_flags(state: &mut State, host: &HostId, report: &AgentReport
         if guest.tracking.undefined && is_persistent {
             guest.tracking.requests.retain(|request| !request.action.is_automatic() && !request.action.is_remedy());
             state.restarts().definition_vanished(state, id);
+        }
+    }
+}
+
+/// Removes the unprotected transient guests that have ended. Tools such as libguestfs make one for each call.
+fn remove_short_lived_guests(state: &mut State, host: &HostId) {
+    let is_over = |guest: &&Instance| {
+        let is_transient = guest.details.as_ref().is_some_and(|details| details.transient);
+        let is_of_interest = guest.ha_enabled || *guest.tracking.lost_protection || !guest.tracking.requests.is_empty();
+        is_transient && guest.tracking.undefined && guest.state == InstanceState::Stopped && !is_of_interest
+    };
+    if !state.guards_disks() {
+        return;
+    }
+    for id in Vec::from_iter(state.instances_of(host).filter(is_over).map(|guest| guest.id)) {
+        // A guest in a rule or in an incident is one that somebody cares about.
+        if state.incident_of_guest(id).is_none() && !state.is_in_a_rule(id) {
+            state.remove_instance(id);
         }
     }
 }

@@ -134,6 +134,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
         events.push(Event::HostBooted { host: name.clone(), boot: report.boot });
     }
     guest::targets::forget_outdated_refusals(state, name, before.as_ref());
+    guest::leftovers::compare(state, name, report);
     events.extend(instance::apply_inventory(state, at, name, report, before.as_ref()));
     events.extend(monitor::record_new_failures(state, at, name, report, before.as_ref()));
     events.extend(guest::storage::change_events(state, name, before.as_ref()));

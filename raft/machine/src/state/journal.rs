@@ -86,6 +86,7 @@ fn take_concerned_hosts(state: &mut State) -> BTreeSet<HostId> {
     state.rules.take_writes();
     state.incidents.take_writes();
     state.desired.take_writes();
+    state.definitions.take_writes();
 
     let mut hosts = BTreeSet::from_iter(state.hosts.take_writes().keys);
     let guests = state.instances.take_writes();

@@ -329,6 +329,7 @@ fn remove(state: &mut State, at: LogIndex, host: &Host) -> Result<Vec<Event>, Re
     let agent = Actor::Agent(name.clone());
     state.certificates.insert(agent.clone(), Certificates { refused: Some(at), ..Certificates::new(agent.clone()) });
     state.hosts.remove(name);
+    state.definitions.remove(name);
     events.push(Event::CertificatesEnded { of: agent, end: CertificatesEnd::Refused });
     events.push(host.event(HostEvent::Removed));
     Ok(events)

@@ -2,6 +2,7 @@
 
 use super::apply::Effect;
 use super::{State, segment};
+use crate::definitions::{DefinitionOptions, DefinitionPatch, SegmentDefinitions};
 use crate::event::Event;
 use crate::id::{LocationId, SegmentId};
 use crate::location::{LocationPolicy, PolicyChange, PolicyEvent, PolicyField, SegmentPatch};
@@ -13,11 +14,22 @@ impl State {
     pub fn locations(&self) -> impl Iterator<Item = &LocationPolicy> {
         self.locations.values()
     }
+
+    /// Returns what a segment's agents may do with leftovers and snapshot records.
+    pub fn definition_options(&self, segment: &SegmentId) -> DefinitionOptions {
+        self.segment_definitions.get(segment).map(|row| row.options).unwrap_or_default()
+    }
+
+    /// Returns the segments that have one of those options on.
+    pub fn segment_definitions(&self) -> impl Iterator<Item = &SegmentDefinitions> {
+        self.segment_definitions.values()
+    }
 }
 
 pub(super) fn change(state: &mut State, change: &PolicyChange) -> Effect {
     let events = match change {
         PolicyChange::Segment { segment, patch } => vec![change_segment(state, segment, patch)?],
+        PolicyChange::Definitions { segment, patch } => vec![change_definitions(state, segment, *patch)?],
         PolicyChange::LocationCreate(location) => {
             if state.locations.contains(&location.id) {
                 return Err(Rejected::Conflict(format!("location {} exists already", location.id)));
@@ -47,6 +59,25 @@ pub(super) fn change(state: &mut State, change: &PolicyChange) -> Effect {
         }
     };
     Ok((Reply::Done, events.into_iter().map(Event::PolicyChanged).collect()))
+}
+
+fn change_definitions(state: &mut State, id: &SegmentId, patch: DefinitionPatch) -> Result<PolicyEvent, Rejected> {
+    let segment = state.segment(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
+    if segment.platform.is_nova() && patch.opts_in() {
+        return Err(Rejected::Invalid(format!("segment {id} is Nova's, which keeps its servers' definitions itself")));
+    }
+    let known = state.definition_options(id);
+    let options = DefinitionOptions {
+        set_aside: patch.set_aside.unwrap_or(known.set_aside),
+        move_snapshots: patch.move_snapshots.unwrap_or(known.move_snapshots),
+    };
+    let row = SegmentDefinitions { segment: id.clone(), options };
+    if options == DefinitionOptions::default() {
+        state.segment_definitions.remove(id);
+    } else {
+        state.segment_definitions.insert(id.clone(), row.clone());
+    }
+    Ok(PolicyEvent::Definitions(row))
 }
 
 fn find<'a>(state: &'a State, id: &LocationId) -> Result<&'a LocationPolicy, Rejected> {

@@ -62,6 +62,7 @@ pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, fence: Token)
     let lost_guests: Vec<InstanceId> =
         state.instances.values().filter(|guest| is_lost_with(guest, host)).map(|guest| guest.id).collect();
     for id in lost_guests {
+        guest::leftovers::target_lost(state, id, host);
         match guest::request::end_cancelled_start(state, id) {
             // An operator stopped the guest while its start was in flight, so it needs no other target.
             Some(ended) => events.extend(ended),
@@ -229,6 +230,9 @@ fn apply_move(state: &mut State, at: LogIndex, step: &Move, next_round: ClusterT
             // The guest may write to its disks from now on, which makes a saved image on its owner stale.
             guest.tracking.ordered_elsewhere = true;
         }
+        if *target != owner {
+            guest::leftovers::note_departure(state, step.instance, &owner, token);
+        }
         events.extend(reserve::consume(state, at, target, &owner));
     }
     events
@@ -270,6 +274,7 @@ pub(super) fn complete_on_target(
 ) -> Vec<Event> {
     // This compares the target with the former owner, so it must come before the change of owner.
     let state_left_behind = guest::state_left_behind(state, id, &assignment.host);
+    let records_left_behind = guest::leftovers::records_left_behind(state, id, &assignment.host);
     let records_homes = state.plans_placement();
     let Some(guest) = state.instances.get_mut(&id) else { return Vec::new() };
     // A restore takes a guest back to its home. A host on which the guest kept crashing does not become its home.
@@ -291,6 +296,7 @@ pub(super) fn complete_on_target(
 
     let mut events = vec![Event::InstanceStarted { instance: id, host: assignment.host, token: assignment.token }];
     events.extend(state_left_behind);
+    events.extend(records_left_behind);
     events.extend(finished_event(state, recovery.fence));
     events
 }
@@ -327,6 +333,7 @@ pub(super) fn record_refusal(
     if refusal == Refusal::Hypervisor {
         guest::targets::remember_refusal(state, id, &assignment.host, reason);
     }
+    guest::leftovers::order_refused(state, id, assignment, refusal);
     // If an operator has stopped the guest meanwhile, the refusal ends the whole recovery.
     if let Some(events) = guest::request::end_cancelled_start(state, id) {
         return events;

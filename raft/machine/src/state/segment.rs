@@ -104,5 +104,6 @@ pub(super) fn delete(state: &mut State, id: &SegmentId) -> Effect {
         return Err(Rejected::Conflict(format!("segment {id} has {hosts} host(s); take them out of it first")));
     }
     state.segments.remove(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
+    state.segment_definitions.remove(id);
     Ok((Reply::Done, vec![Event::SegmentDeleted { segment: id.clone() }]))
 }

@@ -66,6 +66,7 @@ impl Change {
             Self::Placement(change) => of_placement(change),
             Self::Finding(change) => of_finding(change),
             Self::Key(step) => of_key_step(step),
+            Self::Definitions { host: _, boot: _, report: _ } => Version::GUARDS_DISKS,
             Self::LastHeard(_) => Version::KEEPS_DESIRED_STATES,
             Self::Reconcile(steps) => {
                 steps.iter().map(|(_, step)| of_reconcile_step(step)).fold(Version::KEEPS_DESIRED_STATES, Version::max)

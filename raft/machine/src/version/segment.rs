@@ -141,6 +141,7 @@ fn of_guest_checks(timing: &GuestCheckTiming) -> Version {
 pub(super) fn of_policy_change(change: &PolicyChange) -> Version {
     match change {
         PolicyChange::Segment { segment: _, patch } => of_patch(patch),
+        PolicyChange::Definitions { segment: _, patch: _ } => Version::GUARDS_DISKS,
         PolicyChange::Location { location: _, patch } => of_inheritable(patch),
         PolicyChange::LocationCreate(LocationPolicy {
             id: _,

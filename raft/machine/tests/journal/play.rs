@@ -251,6 +251,8 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::Authority => "authority".into(),
         RecordKey::Incident(number) => format!("incident {number}"),
         RecordKey::DesiredState(id) => format!("desired state of {id}"),
+        RecordKey::Definitions(host) => format!("definitions on {host}"),
+        RecordKey::SegmentDefinitions(segment) => format!("definition options of {segment}"),
         RecordKey::KeyRotation => "key rotation".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

@@ -69,6 +69,8 @@ codes! {
         "Nothing is fenced or recovered until a majority of the controllers is back.";
     StateDiffers = "state_differs", Controller, "controllers have a state that differs from the majority's",
         "A controller with a wrong state may leave a guest down, or let it start twice.";
+    StaleRecord = "stale_record", Guest, "guests were recovered on outdated disks",
+        "It may lack its last writes, and what it writes now can damage the image that has them.";
     Down = "down", Guest, "guests are down",
         "It is protected, and its owner did not stop it.";
     Silent = "silent", Host, "",

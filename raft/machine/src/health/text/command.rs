@@ -45,6 +45,7 @@ impl fmt::Display for Change {
             Self::Authority(step) => step.fmt(f),
             Self::Key(step) => step.fmt(f),
             Self::Reconcile(steps) => write!(f, "take {} step(s) for guests that should run", steps.len()),
+            Self::Definitions { host, .. } => write!(f, "record the leftovers and snapshot records on {host}"),
             Self::LastHeard(incidents) => write!(f, "record when {} failed host(s) were last heard", incidents.len()),
             Self::Join { id, joiner: Joiner::Controller { address }, .. } => {
                 write!(f, "let the controller at {address} join with token {id}")

@@ -21,6 +21,9 @@ impl fmt::Display for GuestEvent {
             Self::ProvenStopped => f.write_str("it is proven stopped, and moves to another host"),
             Self::MigrationAsked => f.write_str("Nova is asked to live-migrate it away"),
             Self::StartedTwice => f.write_str("it was started there while another host was running it"),
+            Self::RecordsLeftBehind(records) => {
+                write!(f, "it was recovered without libvirt's records of {records}; the data is still in its images")
+            }
             Self::Down(cause) => write!(f, "it should run, and is down: {cause}"),
             Self::WaitTimedOut(rule) => {
                 write!(f, "its wait under rule {rule} has timed out, so it starts out of order")

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::definitions::SegmentDefinitions;
 use crate::fallback::FencingOptions;
 use crate::guest::Placement;
 use crate::integration::{IntegrationChange, IntegrationEvent};
@@ -14,7 +15,7 @@ use crate::time::Millis;
 impl fmt::Display for PolicyChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Segment { segment, .. } => write!(f, "change segment {segment}"),
+            Self::Segment { segment, .. } | Self::Definitions { segment, .. } => write!(f, "change segment {segment}"),
             Self::LocationCreate(location) => write!(f, "create location {}", location.id),
             Self::Location { location, .. } => write!(f, "change location {location}"),
             Self::LocationDelete(location) => write!(f, "delete location {location}"),
@@ -81,6 +82,11 @@ impl fmt::Display for PolicyEvent {
             }
             Self::LocationDeleted(location) => write!(f, "location {location} deleted"),
             Self::Rule { rule, text } => write!(f, "rule {} set: {text}", rule.id),
+            Self::Definitions(SegmentDefinitions { segment, options }) => {
+                let leftovers = if options.set_aside { "sets leftovers aside" } else { "keeps leftovers listed" };
+                let records = if options.move_snapshots { "moves" } else { "does not move" };
+                write!(f, "segment {segment} {leftovers}, and {records} snapshot records")
+            }
             Self::RuleDeleted(rule) => write!(f, "rule {rule} deleted"),
         }
     }

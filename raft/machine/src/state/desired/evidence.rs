@@ -95,9 +95,16 @@ fn update(state: &mut State, id: InstanceId) {
 /// Returns a guest's first record. Only a guest with an open request or a recovery is started because of it.
 fn derive(state: &State, guest: &Instance, owner: &Host) -> DesiredState {
     let cause = cause_from_older_records(guest);
+    // A start that the guard refuses looks like a run while it lasts, and like a crash afterwards.
+    let is_starting = owner.agent.as_ref().is_some_and(|facts| facts.moving.contains(&guest.id));
+    let is_refused_duplicate = (is_starting || guest.state == InstanceState::Crashed)
+        && guest.details.as_ref().is_some_and(|details| !details.booted)
+        && guest.request_to_run().is_none()
+        && state.is_duplicate(guest);
+    let listed = if guest.state == InstanceState::Migrated { InstanceState::Running } else { guest.state };
     let should_run = match *guest.tracking.unconfirmed {
         Some(unconfirmed) => unconfirmed.is_to_run,
-        None if guest.is_requested_to_stop() => false,
+        None if guest.is_requested_to_stop() || is_refused_duplicate => false,
         None => cause.is_some() || guest.state != InstanceState::Stopped,
     };
     let mut outage = cause.filter(|_| should_run).map(|cause| state.new_outage(cause));
@@ -109,7 +116,7 @@ fn derive(state: &State, guest: &Instance, owner: &Host) -> DesiredState {
         is_server: false,
         intent: if should_run { Intent::FoundRunning } else { Intent::FoundStopped },
         since: state.entry_wall(),
-        seen: if guest.state == InstanceState::Migrated { InstanceState::Running } else { guest.state },
+        seen: if is_refused_duplicate { InstanceState::Stopped } else { listed },
         // Nothing says whether a stopped guest has run in this boot, so rule 71 has to assume that.
         last_run: owner.agent.as_ref().map(|facts| present_run(state, owner, facts)),
         announced_stop: None,

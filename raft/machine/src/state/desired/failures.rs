@@ -73,7 +73,10 @@ impl Restarts for ByDesiredState {
     fn listed_as_stopped(&self, _: &mut Instance) {}
 
     fn start_deferred(&self, state: &mut State, _: LogIndex, id: InstanceId) -> Option<Event> {
-        state.edit_desired(id, |state, desired| {
+        state.edit_guest(id, |state, guest, _, desired| {
+            if !desired.should_run() && state.is_duplicate(guest) {
+                return;
+            }
             desired.set_to_run(state, Intent::Autostart);
             desired.keep_outage(state, OutageCause::Autostart);
             desired.seen = InstanceState::Stopped;
@@ -102,7 +105,7 @@ impl Restarts for ByDesiredState {
         // The cluster starts nothing before it is first armed (S11 in deploy/docs/safety.md).
         let was_armed = state.cluster().is_some_and(Cluster::was_armed);
         state.edit_guest(id, |state, guest, _, desired| {
-            let is_autostarted = was_armed && guest.has_autostart();
+            let is_autostarted = was_armed && guest.has_autostart() && (was_to_run || !state.is_duplicate(guest));
             if is_autostarted || was_to_run {
                 desired.set_to_run(state, if was_to_run { Intent::Started } else { Intent::Autostart });
                 desired.set_outage(state, if was_armed { cause_after_boot(guest) } else { OutageCause::NotRecovered });
@@ -203,6 +206,9 @@ pub(in crate::state) fn requested(state: &mut State, id: InstanceId, action: &Gu
         let waits_for_person = desired.outage.is_some() && !desired.awaits_start() && guest.recovery.is_none();
         if action.wants_stopped() {
             desired.set_to_stop(state, Intent::StopRequested);
+        } else if *action == GuestAction::Start && desired.seen == InstanceState::Running {
+            // The start takes back a stop that has not happened yet. No new run will show that.
+            desired.set_to_run(state, Intent::Started);
         } else if *action == GuestAction::Start && state.is_at_rest(guest) && waits_for_person {
             // The person has decided. If this start fails, it is tried again.
             desired.set_outage(state, OutageCause::Restart);

@@ -2,7 +2,7 @@
 //!
 //! The cluster does not start the second writer of such an *exclusive* disk. If both run already, `health` reports them.
 
-use crate::guest::GuestFile;
+use crate::guest::{GuestFile, StateKind};
 use crate::id::{HostId, InstanceId, SegmentId};
 use crate::outcome::InstanceState;
 use crate::state::{Instance, Presence, State};
@@ -38,6 +38,20 @@ impl Instance {
     }
 }
 
+impl Instance {
+    /// Returns the files that no other guest may write: its own disks, and the images that it reads.
+    pub(crate) fn guarded_files(&self) -> impl Iterator<Item = &GuestFile> {
+        let files = self.details.iter().flat_map(|details| &details.files);
+        self.exclusive_disks().chain(files.filter(|file| file.kind == StateKind::Media))
+    }
+
+    /// Returns whether somebody has deleted it, so that another guest may have its disks.
+    pub(crate) fn is_deleted(&self, state: &State) -> bool {
+        let is_at_rest = self.state == InstanceState::Stopped && self.recovery.is_none();
+        self.tracking.undefined && is_at_rest && !state.awaits_start(self) && !self.is_requested_to_run()
+    }
+}
+
 impl State {
     pub(crate) fn disk_scope<'a>(&'a self, guest: &'a Instance, disk: &GuestFile) -> Scope<'a> {
         match self.segment_of(&guest.owner) {
@@ -46,14 +60,50 @@ impl State {
         }
     }
 
-    /// Returns the first exclusive disk of `guest` that is also an exclusive disk of `other`.
+    /// Returns the first exclusive disk of `guest` that `other` writes too, or reads, as it does a backing file.
     fn common_disk<'a>(&self, guest: &'a Instance, other: &Instance) -> Option<&'a GuestFile> {
-        guest.exclusive_disks().find(|disk| self.has_disk_too(other, guest, disk))
+        let is_read =
+            |disk| other.guarded_files().any(|file| self.is_same_disk((&guest.owner, disk), (&other.owner, file)));
+        guest
+            .exclusive_disks()
+            .find(|disk| self.has_disk_too(other, guest, disk) || (self.guards_disks() && is_read(disk)))
+    }
+
+    /// Returns whether a guest would write a disk of another protected one, whether or not that runs. A playbook that
+    /// defines a guest again on its former host leaves such a duplicate, which the cluster must not start by itself.
+    pub(crate) fn is_duplicate(&self, guest: &Instance) -> bool {
+        self.guards_disks()
+            && guest.exclusive_disks().next().is_some()
+            && self.instances().any(|other| self.disk_taken_from(guest, other).is_some())
+    }
+
+    /// Returns the disk that makes `guest` a duplicate of `other`.
+    pub(crate) fn disk_taken_from<'a>(&self, guest: &'a Instance, other: &Instance) -> Option<&'a GuestFile> {
+        let counts = other.id != guest.id && other.ha_enabled;
+        counts.then(|| self.common_disk(guest, other))?.filter(|_| !other.is_deleted(self))
     }
 
     pub(crate) fn has_disk_too(&self, other: &Instance, guest: &Instance, disk: &GuestFile) -> bool {
         let mut namesakes = other.exclusive_disks().filter(|theirs| theirs.path == disk.path);
         namesakes.any(|theirs| self.disk_scope(guest, disk) == self.disk_scope(other, theirs))
+            || (self.guards_disks()
+                && other
+                    .exclusive_disks()
+                    .any(|theirs| self.is_same_disk((&guest.owner, disk), (&other.owner, theirs))))
+    }
+
+    /// Returns the addresses by which other hosts know a disk of this host.
+    pub(crate) fn disk_addresses(&self, host: &HostId, disk: &GuestFile) -> Vec<String> {
+        disk.addresses(self.segment_of(host).map(|segment| (&segment.id, &*segment.placement)))
+    }
+
+    /// Returns whether two hosts mean the same disk on storage that they share.
+    pub(crate) fn is_same_disk(&self, one: (&HostId, &GuestFile), other: (&HostId, &GuestFile)) -> bool {
+        if one.1.image_name() != other.1.image_name() {
+            return false;
+        }
+        let theirs = self.disk_addresses(other.0, other.1);
+        self.disk_addresses(one.0, one.1).iter().any(|address| theirs.contains(address))
     }
 
     /// Returns whether a guest may be writing to its disks. That includes a guest whose host is silent.
@@ -74,6 +124,11 @@ impl State {
                 && other_claim < own_claim
             {
                 let writer = name_on_host(other);
+                if self.guards_disks() {
+                    let advice =
+                        "undefine the one that is a duplicate, or mark the disk shareable if both may write it";
+                    return Some(format!("{writer} writes its {disk} too, or reads it; {advice}"));
+                }
                 return Some(format!("{writer} writes its {disk} too; stop that guest, or mark the disk shareable"));
             }
         }

@@ -72,6 +72,9 @@ impl Instance {
     pub(crate) fn is_guarded_on(&self, state: &State, host: &Host) -> bool {
         // Its new host may not have written the tag yet, or an operator may have switched it off again.
         let was_recovered_from_there = self.tracking.home.as_ref() == Some(&host.id) && host.fence().is_some();
-        self.ha_enabled || (was_recovered_from_there && state.version() >= Version::STARTS_UNPROTECTED)
+        let was_left_there = self.owner != host.id && state.departure(&host.id, self.id).is_some();
+        self.ha_enabled
+            || was_left_there
+            || (was_recovered_from_there && state.version() >= Version::STARTS_UNPROTECTED)
     }
 }

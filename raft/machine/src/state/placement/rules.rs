@@ -83,6 +83,13 @@ pub(super) fn delete(state: &mut State, id: &RuleId) -> Result<Event, Rejected> 
     }
 }
 
+impl State {
+    /// Returns whether a rule names a guest.
+    pub(in crate::state) fn is_in_a_rule(&self, guest: InstanceId) -> bool {
+        self.rules.count(&Group::About(guest)) + self.rules.count(&Group::Awaits(guest)) > 0
+    }
+}
+
 /// Takes a forgotten guest out of all rules, and deletes those that have no effect without it.
 pub(in crate::state) fn remove_guest(state: &mut State, guest: InstanceId) -> Vec<Event> {
     let naming = state.rules.group(&Group::About(guest)).chain(state.rules.group(&Group::Awaits(guest)));

@@ -2,6 +2,7 @@
 
 mod check_timing;
 pub(super) mod desired;
+mod disks;
 mod drain;
 mod offline;
 mod protect_all;

@@ -20,6 +20,7 @@ use crate::time::{ClusterTime, Millis, WallMillis};
 use crate::token::{LogIndex, Token};
 use crate::version::Version;
 
+#[derive(Clone)]
 pub(crate) struct Rig {
     pub(crate) state: State,
     pub(crate) index: u64,

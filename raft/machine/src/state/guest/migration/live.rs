@@ -30,7 +30,27 @@ pub(crate) fn copied_files(state: &State, segment: &Segment, guest: &Instance) -
             FileStep::Refuse(why) => return Err(format!("its {file} {why}")),
         }
     }
-    Ok(paths)
+    match why_snapshots_pin(state, segment, guest, details) {
+        Some(why) => Err(why),
+        None => Ok(paths),
+    }
+}
+
+/// libvirt refuses to migrate a guest while it has the record of a snapshot.
+fn why_snapshots_pin(state: &State, segment: &Segment, guest: &Instance, details: &GuestDetails) -> Option<String> {
+    let records = &state.snapshot_records(guest).filter(|records| records.has_snapshots)?.names;
+    let is_copied = |file: &&GuestFile| file.kind == StateKind::Disk && !segment.placement.is_shared(file);
+    if let Some(disk) = details.files.iter().find(is_copied) {
+        return Some(format!("it has records of {records}, and a copy of its local {disk} would lack those snapshots"));
+    }
+    if state.definition_options(&segment.id).move_snapshots {
+        return None;
+    }
+    Some(format!(
+        "libvirt does not migrate it while it has records of {records}; they follow it after 'quorumfence segment set {} \
+         --move-snapshots on'",
+        segment.id
+    ))
 }
 
 /// What a live migration does with one file.

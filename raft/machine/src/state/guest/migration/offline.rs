@@ -41,7 +41,10 @@ fn why_owner_cannot_release(state: &State, owner: &Host, guest: &Instance) -> Op
     }
     // A transient guest is undefined whenever it is down. If it is to run, the log's record is all that it needs.
     let is_transient = guest.details.as_ref().is_some_and(|details| details.transient);
-    let lacks_definition = guest.tracking.undefined && !(is_transient && state.awaits_start(guest));
+    // After a migration with virsh, its definition may be only on another host. A guest that was deleted has none.
+    let is_defined_elsewhere = state.hosts_with_leftover(guest).next().is_some();
+    let lacks_definition =
+        guest.tracking.undefined && !(is_transient && state.awaits_start(guest)) && !is_defined_elsewhere;
     if lacks_definition || !guest.is_newest_on(&owner.id) {
         return Some("its host lacks its definition; start it first");
     }

@@ -401,6 +401,17 @@ fn a_step_that_was_chosen_before_an_operators_stop_is_refused() {
 }
 
 #[test]
+fn a_start_takes_back_a_stop_that_has_not_happened_yet() {
+    let mut rig = site();
+    rig.ok(request(GuestAction::Shutdown));
+    rig.ok(request(GuestAction::Start));
+    answer(&mut rig, Running, "");
+    assert_eq!(intent_and_outage(&rig), (Intent::Started, None));
+    rig.fence(1);
+    assert_eq!(intent_and_outage(&rig), (Intent::Started, Some(OutageCause::Recovery)));
+}
+
+#[test]
 fn a_host_is_not_removed_between_two_starts_of_its_guest() {
     let remove = || Change::Host { host: host(1), step: HostStep::Remove };
     let mut rig = crashed_once();
