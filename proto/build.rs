@@ -5,7 +5,8 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 20] = [
+const FILES: [&str; 21] = [
+    "fencing/v1/disks.proto",
     "fencing/v1/desired.proto",
     "fencing/v1/incident.proto",
     "fencing/v1/store.proto",

@@ -10,6 +10,7 @@ mod command;
 mod custody;
 mod desired;
 mod device;
+mod disks;
 mod evacuation;
 mod event;
 mod fallback;

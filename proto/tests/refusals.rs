@@ -107,6 +107,8 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::KeyRotation(_)
         | Record::Incident(_)
         | Record::DesiredState(_)
+        | Record::Definitions(_)
+        | Record::SegmentDefinitions(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

@@ -9,6 +9,7 @@ mod changes;
 mod crashes;
 mod desired;
 mod devices;
+mod disks;
 mod evacuations;
 mod events;
 mod fallbacks;

@@ -131,6 +131,11 @@ impl From<Change> for pb::Change {
                 Kind::Reconcile(pb::Reconcile { steps: steps.into_iter().map(Into::into).collect() })
             }
             Change::LastHeard(heartbeats) => Kind::LastHeard(heartbeats.into()),
+            Change::Definitions { host, boot, report } => Kind::Definitions(pb::DefinitionsChange {
+                host: host.into(),
+                boot: boot.0.into(),
+                report: Some(report.into()),
+            }),
             Change::Integration(change) => Kind::Integration(change.into()),
             Change::Rearm => Kind::Rearm(pb::Unit {}),
             Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
@@ -306,6 +311,7 @@ impl TryFrom<pb::Change> for Change {
             Kind::Key(step) => Self::Key(required(Some(step), "key")?),
             Kind::Reconcile(reconcile) => Self::Reconcile(list(reconcile.steps, "reconcile.steps")?),
             Kind::LastHeard(heard) => Self::LastHeard(heard.into()),
+            Kind::Definitions(change) => required(Some(change), "definitions")?,
             Kind::Integration(change) => Self::Integration(required(Some(change), "integration")?),
             Kind::Rearm(pb::Unit {}) => Self::Rearm,
             Kind::ReasonGive(pb::GivenReason { wish, reason }) => Self::ReasonGive { wish, reason },

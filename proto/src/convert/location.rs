@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorumfence_machine::definitions::DefinitionPatch;
 use quorumfence_machine::{
     Added, EvacuationLimits, EvacuationLimitsPatch, GuestCheckTiming, Inheritable, LocationPolicy, Millis, OnByDefault,
     PolicyChange, PolicyEvent, PolicyField, SegmentPatch, SegmentPolicy,
@@ -196,6 +197,9 @@ impl From<PolicyChange> for pb::PolicyChange {
                 Kind::Location(OfLocation { location: location.into(), patch: Some(patch.into()) })
             }
             PolicyChange::LocationDelete(location) => Kind::LocationDelete(location.into()),
+            PolicyChange::Definitions { segment, patch: DefinitionPatch { set_aside, move_snapshots } } => {
+                Kind::Definitions(pb::SegmentDefinitionsChange { segment: segment.into(), set_aside, move_snapshots })
+            }
         };
         Self { kind: Some(kind) }
     }
@@ -216,6 +220,12 @@ impl TryFrom<pb::PolicyChange> for PolicyChange {
                 patch: patch.ok_or_else(|| missing("location.patch"))?.into(),
             },
             Kind::LocationDelete(location) => Self::LocationDelete(name(location, "location_delete")?),
+            Kind::Definitions(pb::SegmentDefinitionsChange { segment, set_aside, move_snapshots }) => {
+                Self::Definitions {
+                    segment: name(segment, "definitions.segment")?,
+                    patch: DefinitionPatch { set_aside, move_snapshots },
+                }
+            }
         })
     }
 }
@@ -228,6 +238,7 @@ impl From<PolicyEvent> for pb::PolicyEvent {
             PolicyEvent::Location(location) => Kind::Location(location.into()),
             PolicyEvent::Rule { rule, text } => Kind::Rule(pb::policy_event::Rule { rule: Some((*rule).into()), text }),
             PolicyEvent::RuleDeleted(rule) => Kind::RuleDeleted(rule.into()),
+            PolicyEvent::Definitions(row) => Kind::Definitions(row.into()),
             PolicyEvent::LocationDeleted(location) => Kind::LocationDeleted(location.into()),
         };
         Self { kind: Some(kind) }
@@ -244,6 +255,7 @@ impl TryFrom<pb::PolicyEvent> for PolicyEvent {
             Kind::Location(location) => Self::Location(required(Some(location), "location")?),
             Kind::Rule(set) => Self::Rule { rule: Box::new(required(set.rule, "rule.rule")?), text: set.text },
             Kind::RuleDeleted(rule) => Self::RuleDeleted(name(rule, "rule_deleted")?),
+            Kind::Definitions(row) => Self::Definitions(required(Some(row), "definitions")?),
             Kind::LocationDeleted(location) => Self::LocationDeleted(name(location, "location_deleted")?),
         })
     }

@@ -46,6 +46,8 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::Incident(number) => (70, number.to_be_bytes().into()),
         RecordKey::KeyRotation => (69, Vec::new()),
         RecordKey::DesiredState(id) => (71, id.0.into()),
+        RecordKey::Definitions(host) => (72, host.as_str().into()),
+        RecordKey::SegmentDefinitions(segment) => (73, segment.as_str().into()),
         RecordKey::StateCopy((id, kind)) => (64, [&id.0[..], &[pb::StateKind::from(*kind) as u8]].concat()),
     }
 }
@@ -86,6 +88,8 @@ impl From<Record> for pb::Record {
             Record::EndedLogins(row) => Kind::EndedLogins(row.into()),
             Record::Incident(row) => Kind::Incident(row.into()),
             Record::DesiredState(row) => Kind::DesiredState(row.into()),
+            Record::Definitions(row) => Kind::Definitions(row.into()),
+            Record::SegmentDefinitions(row) => Kind::SegmentDefinitions(row.into()),
             Record::KeyRotation(row) => Kind::KeyRotation(row.into()),
             Record::Forgotten(row) => Kind::Forgotten(row.into()),
         };
@@ -119,6 +123,8 @@ impl TryFrom<pb::Record> for Record {
             Kind::EndedLogins(row) => Self::EndedLogins(required(Some(row), "ended_logins")?),
             Kind::Incident(row) => Self::Incident(required(Some(row), "incident")?),
             Kind::DesiredState(row) => Self::DesiredState(required(Some(row), "desired_state")?),
+            Kind::Definitions(row) => Self::Definitions(required(Some(row), "definitions")?),
+            Kind::SegmentDefinitions(row) => Self::SegmentDefinitions(required(Some(row), "segment_definitions")?),
             Kind::KeyRotation(row) => Self::KeyRotation(required(Some(row), "key_rotation")?),
             Kind::Forgotten(row) => Self::Forgotten(required(Some(row), "forgotten")?),
         })

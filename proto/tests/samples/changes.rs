@@ -26,6 +26,7 @@ names!(Change, CHANGE_NAMES, change_name, {
     Key => "key",
     Reconcile => "reconcile",
     LastHeard => "last_heard",
+    Definitions => "definitions",
     ClusterCreate => "cluster_create",
     ClusterUpgrade => "cluster_upgrade",
     ControllerRetire => "controller_retire",
@@ -137,6 +138,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::unfinished::changes());
     changes.extend(super::reactions::changes());
     changes.extend(super::desired::changes());
+    changes.extend(super::disks::changes());
     named(changes, change_name)
 }
 

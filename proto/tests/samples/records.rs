@@ -35,6 +35,8 @@ names!(Record, RECORD_NAMES, record_name, {
     EndedLogins => "ended_logins",
     Incident => "incident",
     DesiredState => "desired_state",
+    Definitions => "definitions",
+    SegmentDefinitions => "segment_definitions",
     KeyRotation => "key_rotation",
     StateCopy => "state_copy",
     Rule => "rule",
@@ -109,6 +111,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     add_version_5(&mut records);
     add_version_6(&mut records);
     records.extend(super::desired::records(&records));
+    records.extend(super::disks::records(&records));
     named(records, record_name)
 }
 
