@@ -3,6 +3,7 @@
 //! libvirt runs the hook as root, in a process of its own. The hook asks the agent over a socket, and falls back on the table
 //! that the agent keeps on disk. What it has to remember within one boot it keeps as small files below `/run`.
 
+mod disks;
 mod hook;
 #[cfg(test)]
 mod tests;
@@ -13,9 +14,10 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use quorumfence_machine::{GuardTable, InstanceId, Ownership};
+use quorumfence_machine::{GuardTable, InstanceId, Ownership, Token};
 use serde::{Deserialize, Serialize};
 
+pub use self::disks::{DISK_QUESTION, DiskAnswer};
 pub use self::hook::{ANSWER_TIMEOUT, Hook, OVERRIDE_LIFE, SERVER_ANSWER_TIMEOUT};
 use super::state_files::StateClient;
 
@@ -117,10 +119,79 @@ impl GuardFiles {
 
     /// Keeps a definition that is about to be replaced. Equal ones are kept once.
     pub(super) fn keep_definition(&self, instance: InstanceId, xml: &str) -> io::Result<()> {
-        let directory = self.data_dir.join("replaced");
-        fs::create_dir_all(&directory)?;
-        let digest = <sha2::Sha256 as sha2::Digest>::digest(xml);
-        write_durably(&directory, &format!("{instance}.{digest:.12x}.xml"), xml.as_bytes())
+        self.keep(instance, "xml", xml.as_bytes())
+    }
+
+    /// Keeps something of a guest's for people, in `replaced/`.
+    pub(super) fn keep(&self, instance: InstanceId, extension: &str, bytes: &[u8]) -> io::Result<()> {
+        let digest = <sha2::Sha256 as sha2::Digest>::digest(bytes);
+        self.write("replaced", &format!("{instance}.{digest:.12x}.{extension}"), bytes)
+    }
+
+    /// Writes a file durably, into a folder of the agent's directory.
+    pub(super) fn write(&self, folder: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let directory = self.data_dir.join(folder);
+        if !fs::exists(&directory)? {
+            fs::create_dir_all(&directory)?;
+            File::open(&self.data_dir)?.sync_all()?;
+        }
+        write_durably(&directory, name, bytes)
+    }
+
+    /// Returns the guests that have a file with this extension in a folder of the agent's directory.
+    pub(super) fn guests_in(&self, folder: &str, extension: &str) -> io::Result<Vec<InstanceId>> {
+        let entries = match fs::read_dir(self.data_dir.join(folder)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut guests = Vec::new();
+        for entry in entries {
+            let name = entry?.file_name();
+            let uuid = name.to_str().and_then(|name| name.strip_suffix(extension)?.strip_suffix('.'));
+            guests.extend(uuid.and_then(|uuid| uuid.parse::<InstanceId>().ok()));
+        }
+        Ok(guests)
+    }
+
+    /// Notes that an order has given a guest its definition and its state here; `None` takes that back.
+    pub(super) fn note_order(&self, instance: InstanceId, order: Option<Token>) {
+        self.note("orders", instance, &order.map(|token| token.to_string()).unwrap_or_default());
+    }
+
+    pub(super) fn has_noted_order(&self, instance: InstanceId, order: Token) -> bool {
+        self.noted("orders", instance) == Some(order.to_string())
+    }
+
+    /// Notes that the cluster has moved a stopped guest here, so that an earlier migration away from here is over.
+    pub(super) fn note_return(&self, instance: InstanceId) {
+        if let Some(migration) = self.last_migration(instance) {
+            self.note("returned", instance, &migration);
+        }
+    }
+
+    /// Returns whether a guest has left by live migration in this boot, and has not come back.
+    fn has_migrated(&self, instance: InstanceId) -> bool {
+        self.last_migration(instance).is_some_and(|last| self.noted("returned", instance) != Some(last))
+    }
+
+    /// Returns what tells one migration from another. Only root may remove its marker.
+    fn last_migration(&self, instance: InstanceId) -> Option<String> {
+        let marker = fs::metadata(self.marker(Marker::Migrated, &instance.to_string())).ok()?;
+        Some(format!("{}.{}", marker.mtime(), marker.mtime_nsec()))
+    }
+
+    /// Notes count for one boot, so they are not synced.
+    fn note(&self, folder: &str, instance: InstanceId, text: &str) {
+        let directory = self.data_dir.join(folder);
+        let written =
+            fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join(instance.to_string()), text));
+        if let Err(error) = written {
+            tracing::warn!(%instance, folder, %error, "cannot write a note into the agent's directory");
+        }
+    }
+
+    fn noted(&self, folder: &str, instance: InstanceId) -> Option<String> {
+        fs::read_to_string(self.data_dir.join(folder).join(instance.to_string())).ok()
     }
 
     /// Calls `using` with a short path of the agent's socket: an address has 108 bytes, and the directory's path may be longer.
@@ -171,7 +242,7 @@ pub(super) fn is_hook_installed(root: &Path) -> io::Result<bool> {
     }
 }
 
-fn write_durably(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write_durably(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     file.write_all(bytes)?;
     file.as_file().sync_all()?;

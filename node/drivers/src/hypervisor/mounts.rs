@@ -98,6 +98,11 @@ impl Mounts {
         innermost(self.0.iter(), path)
     }
 
+    /// Returns whether a path is below a mount point of autofs that is not mounted yet. A look at it would mount it.
+    pub(crate) fn is_mounted_on_demand(&self, path: &Path) -> bool {
+        self.file_system(path).is_some_and(|mount| mount.kind == "autofs")
+    }
+
     /// Returns whether a path leads elsewhere for this process than in this table, because of its service's sandbox.
     pub(crate) fn is_hidden(&self, path: &Path) -> bool {
         let Ok(own) = std::fs::read("/proc/self/mountinfo") else { return false };
@@ -122,7 +127,8 @@ impl Mounts {
                 Some(component) => resolved.push(component),
             }
             rest = components.as_path().into();
-            let may_look = links < LINKS_MAX && self.holding(&resolved).is_none_or(Mount::is_local);
+            let is_local = self.holding(&resolved).is_none_or(Mount::is_local) && !self.is_mounted_on_demand(&resolved);
+            let may_look = links < LINKS_MAX && is_local;
             if may_look && let Ok(target) = resolved.read_link() {
                 resolved.pop();
                 (rest, links) = (target.join(rest), links + 1);

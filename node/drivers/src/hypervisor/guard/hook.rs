@@ -3,15 +3,19 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read, Write};
+use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use quorumfence_machine::{BootId, GuardTable, InstanceId, Location, Ownership, StartVerdict};
+use quorumfence_machine::{
+    BootId, DiskQuestion, DiskWriter, GuardTable, HostId, InstanceId, Location, Ownership, StartVerdict,
+};
+use serde::de::DeserializeOwned;
 
-use super::{GuardAnswer, GuardFiles, Marker, REFUSAL};
+use super::{DISK_QUESTION, DiskAnswer, GuardAnswer, GuardFiles, Marker, REFUSAL};
 use crate::hypervisor::definition;
-use crate::hypervisor::describe::disks_digest;
+use crate::hypervisor::describe::{disks_digest, is_novas, one_line};
 use crate::hypervisor::metadata::{self, Protection};
 
 /// How long the hook waits for the agent. libvirt holds the domain's lock meanwhile.
@@ -29,8 +33,8 @@ const INCOMING_LIFE: Duration = Duration::from_secs(30);
 /// The XML namespace of the stamp `<incoming id='…'/>`.
 const STAMP_NAMESPACE: &str = "https://quorumfence.dev/xmlns/incoming/1";
 
-/// An answer holds a host's name at most.
-const ANSWER_BYTES_MAX: u64 = 4096;
+/// An answer holds the names of a host, a guest and a disk at most.
+const ANSWER_BYTES_MAX: u64 = 65_536;
 
 /// One call of the hook.
 #[derive(Debug)]
@@ -44,6 +48,10 @@ pub struct Hook<'a> {
     disks_digest: u64,
     /// The stamp of the last migration that brought this definition to any host.
     stamp: String,
+    /// The definition, unless it is a server of Nova's, whose disks are not checked.
+    checked_xml: Option<String>,
+    /// This host's name, for advice.
+    host: Option<HostId>,
 }
 
 impl<'a> Hook<'a> {
@@ -55,7 +63,15 @@ impl<'a> Hook<'a> {
         let stamp = metadata::element(document.root_element(), STAMP_NAMESPACE).and_then(|stamp| stamp.attribute("id"));
         let stamp = stamp.unwrap_or_default().into();
         let disks_digest = disks_digest(document.root_element());
-        Ok(Self { files, boot, instance, uuid: instance.to_string(), name, tagged, disks_digest, stamp })
+        let checked_xml = (!is_novas(document.root_element())).then(|| xml.to_string());
+        let uuid = instance.to_string();
+        Ok(Self { files, boot, instance, uuid, name, tagged, disks_digest, stamp, checked_xml, host: None })
+    }
+
+    /// Lets its refusals name this host in a command.
+    #[must_use]
+    pub fn on_host(self, host: Option<HostId>) -> Self {
+        Self { host, ..self }
     }
 
     /// Handles the phase `migrate` for a script that hands a changed definition to libvirt, and returns that definition.
@@ -102,7 +118,7 @@ impl<'a> Hook<'a> {
             return if self.is_protected(stored.as_ref()) { self.set_image_aside().map(|_| None) } else { Ok(None) };
         }
         let is_in_doubt = stored.as_ref().is_some_and(Ownership::is_server_in_doubt);
-        let answer = self.ask_agent(if is_in_doubt { SERVER_ANSWER_TIMEOUT } else { ANSWER_TIMEOUT });
+        let answer = self.ask_agent(&self.instance.0, if is_in_doubt { SERVER_ANSWER_TIMEOUT } else { ANSWER_TIMEOUT });
         let has_quorum = matches!(answer, Ok(GuardAnswer::Confirmed(_)));
         let mut ownership = match answer {
             Ok(GuardAnswer::Ordered { resumes }) => return self.check_image(!resumes),
@@ -110,7 +126,7 @@ impl<'a> Hook<'a> {
             Ok(GuardAnswer::NoQuorum) | Err(_) => stored,
         };
         // The log records a migration later than this host sees it, and not at all while the agent is down.
-        if self.files.marker(Marker::Migrated, &self.uuid).exists()
+        if self.files.has_migrated(self.instance)
             && let Some(known) = ownership.as_mut().filter(|known| known.location == Location::Here)
         {
             known.location = Location::Migrated;
@@ -130,7 +146,8 @@ impl<'a> Hook<'a> {
         let refusal = if protected.is_some_and(|known| *known.belongs_to_nova) {
             self.server_refusal(&verdict)
         } else {
-            self.refusal(&verdict).or(stale_image)
+            let second_writer = || if is_overridden { None } else { self.check_disks(table, has_quorum) };
+            self.refusal(&verdict).or(stale_image).or_else(second_writer)
         };
         if refusal.is_none() {
             keys.iter().try_for_each(|key| self.files.unmark(Marker::Override, key))?;
@@ -138,16 +155,82 @@ impl<'a> Hook<'a> {
         Ok(refusal)
     }
 
-    fn refusal(&self, verdict: &StartVerdict) -> Option<String> {
-        // The commands are meant to be pasted into a shell.
+    /// Refuses a start that would write a disk of a guest which runs here, or may run on another host.
+    fn check_disks(&self, table: &GuardTable, has_quorum: bool) -> Option<String> {
+        let question =
+            DiskQuestion { instance: self.instance, disks: self.files.written_disks(self.checked_xml.as_ref()?) };
+        if question.disks.is_empty() {
+            return None;
+        }
+        let answer = if has_quorum { self.ask_about_disks(&question).ok() } else { None };
+        let is_confirmed = match answer {
+            Some(DiskAnswer::Taken(writer)) => {
+                let why = format!("may be using it on {}", writer.host);
+                return Some(self.disk_refusal(&writer, &why));
+            }
+            Some(DiskAnswer::Free) => true,
+            Some(DiskAnswer::NoQuorum) | None => false,
+        };
+        for user in self.files.listed_users(&question) {
+            if self.runs_here(&user) {
+                return Some(self.disk_refusal(&user, "is running with it on this host"));
+            }
+            let is_here =
+                table.ownership(&user.instance, self.boot).is_some_and(|known| known.location == Location::Here);
+            // The log records a migration later than this host sees it.
+            if is_here && self.files.has_migrated(user.instance) {
+                return Some(self.disk_refusal(&user, "left this host with it by live migration"));
+            }
+            if !is_here && !is_confirmed {
+                let why =
+                    format!("may be using it; it was last known on {}, and the cluster cannot be asked", user.host);
+                return Some(self.disk_refusal(&user, &why));
+            }
+        }
+        None
+    }
+
+    /// libvirt has a status file for each guest with a process. A guest that is replaced passes its name on.
+    fn runs_here(&self, guest: &DiskWriter) -> bool {
+        let status = self.files.root.join("run/libvirt/qemu").join(format!("{}.xml", guest.name.replace('/', "_")));
+        fs::read_to_string(status).is_ok_and(|status| status.contains(&format!("<uuid>{}</uuid>", guest.instance)))
+    }
+
+    fn ask_about_disks(&self, question: &DiskQuestion) -> io::Result<DiskAnswer> {
+        self.ask_agent(&[&DISK_QUESTION.0[..], &serde_json::to_vec(question)?].concat(), ANSWER_TIMEOUT)
+    }
+
+    fn disk_refusal(&self, writer: &DiskWriter, why: &str) -> String {
+        format!(
+            "{REFUSAL} {}: it would write the disk {}, and the guest {} ({}) {why}. See 'quorumfence instance show {3}'. If \
+             you are sure that nothing else uses that disk, run 'quorumfence agent guard allow {}' as root on this host and \
+             start it again.",
+            self.name,
+            one_line(&writer.path),
+            one_line(&writer.name),
+            writer.instance,
+            self.name_in_commands()
+        )
+    }
+
+    /// Commands are meant to be pasted into a shell.
+    fn name_in_commands(&self) -> &str {
         let is_plain = self.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
-        let guest = if is_plain && !self.name.starts_with('-') { &self.name } else { &self.uuid };
+        if is_plain && !self.name.starts_with('-') { &self.name } else { &self.uuid }
+    }
+
+    fn refusal(&self, verdict: &StartVerdict) -> Option<String> {
+        let guest = self.name_in_commands();
+        let move_here =
+            format!("quorumfence instance move {guest} --to {}", self.host.as_ref().map_or("HOST", HostId::as_str));
         let why = match verdict {
             StartVerdict::Allow => return None,
             StartVerdict::OldDisks | StartVerdict::OldState | StartVerdict::Forgotten => {
-                return Some(format!("{REFUSAL} {}: {}", self.name, leftover_advice(verdict, guest)));
+                return Some(format!("{REFUSAL} {}: {}", self.name, leftover_advice(verdict, guest, &move_here)));
             }
-            StartVerdict::Elsewhere(host) => format!("it belongs to {host} and may be running there"),
+            StartVerdict::Elsewhere(host) => {
+                format!("it belongs to {host} and may be running there. To have it on this host, run '{move_here}'")
+            }
             StartVerdict::Migrated => "it left this host by live migration and may be running elsewhere".into(),
             StartVerdict::Unknown => {
                 "it is protected, and the cluster cannot be asked whether it runs elsewhere".into()
@@ -188,10 +271,12 @@ impl<'a> Hook<'a> {
         ))
     }
 
-    fn ask_agent(&self, limit: Duration) -> io::Result<GuardAnswer> {
+    fn ask_agent<Answer: DeserializeOwned>(&self, question: &[u8], limit: Duration) -> io::Result<Answer> {
         let mut agent = self.files.with_socket(|path| UnixStream::connect(path))?;
         agent.set_read_timeout(Some(limit))?;
-        agent.write_all(&self.instance.0)?;
+        agent.set_write_timeout(Some(limit))?;
+        agent.write_all(question)?;
+        agent.shutdown(Shutdown::Write)?;
         let mut answer = Vec::new();
         agent.take(ANSWER_BYTES_MAX).read_to_end(&mut answer)?;
         Ok(serde_json::from_slice(&answer)?)
@@ -251,7 +336,7 @@ impl<'a> Hook<'a> {
     }
 }
 
-fn leftover_advice(verdict: &StartVerdict, guest: &str) -> String {
+fn leftover_advice(verdict: &StartVerdict, guest: &str, move_here: &str) -> String {
     if *verdict == StartVerdict::Forgotten {
         return format!(
             "it was removed with 'instance forget', and another guest may use its disks by now. To bring it back, run \
@@ -264,8 +349,8 @@ fn leftover_advice(verdict: &StartVerdict, guest: &str) -> String {
         "its TPM state or UEFI variables on this host may be older than the cluster's copy"
     };
     format!(
-        "{what}, and no override lifts that. Use 'quorumfence instance start {guest}', after 'quorumfence instance move \
-         {guest} --to HOST' if it is to run here."
+        "{what}, and no override lifts that. Use 'quorumfence instance start {guest}', after '{move_here}' if it is \
+         to run here."
     )
 }
 

@@ -1,6 +1,7 @@
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorumfence_machine::{BootId, Location};
+use quorumfence_machine::{BootId, DiskList, GuestDisks, HostDisks, Location};
 
 use super::*;
 
@@ -191,4 +192,70 @@ fn without_its_agent_a_compute_host_starts_only_the_servers_of_this_boot_that_we
     host.start("Nova has not confirmed that it is back");
     host.hook("migrate");
     host.start("allowed");
+}
+
+/// The guest of [`Host::with`] is in the list of disks, on `kvm2`.
+fn with_listed_disks(location: Location) -> Host {
+    let host = Host::with(location, true);
+    let mut list =
+        DiskList { segment: "rack".parse().ok(), shared_storage: ["/san".into()].into(), ..DiskList::default() };
+    let disks = host.files.written_disks(&twin(&format!("{}{LUN}", file("/san/db", ""))));
+    let guests = vec![GuestDisks {
+        instance: GUEST,
+        name: "db".into(),
+        keys: disks.iter().flat_map(|disk| list.keys_of(disk)).collect(),
+    }];
+    list.hosts.push(Arc::new(HostDisks { host: "kvm2".parse().unwrap(), guests }));
+    host.files.store_disk_list(&list).unwrap();
+    host
+}
+
+const LUN: &str = "<disk><source protocol='nbd' name='lun'><host name='192.0.2.9'/></source></disk>";
+
+fn file(path: &str, mark: &str) -> String {
+    format!("<disk><source file='{path}'/>{mark}</disk>")
+}
+
+/// Returns an untagged guest that the cluster has never heard of.
+fn twin(disks: &str) -> String {
+    let uuid = InstanceId([9; 16]);
+    format!("<domain><name>twin</name><uuid>{uuid}</uuid><memory>1</memory><devices>{disks}</devices></domain>")
+}
+
+#[test]
+fn without_an_agent_no_guest_writes_the_disk_of_another_hosts_guest() {
+    let host = with_listed_disks(elsewhere());
+    host.write(
+        "etc/libvirt/storage/vms.xml",
+        "<pool type='dir'><name>vms</name><target><path>/san</path></target></pool>",
+    );
+    let volume = "<disk type='volume'><source pool='vms' volume='db'/></disk>";
+    for disk in [LUN, &file("/san/db", ""), &file("/san/../san//db", ""), volume] {
+        let said = host.hook_with(&twin(disk), "prepare");
+        assert!(said.contains("the guest db") && said.contains("kvm2"), "{disk}: {said}");
+    }
+    for disk in
+        [file("/san/db", "<readonly/>"), file("/san/db", "<shareable/>"), file("/san/web", ""), file("/var/db", "")]
+    {
+        assert_eq!(host.hook_with(&twin(&disk), "prepare"), "allowed", "{disk}");
+    }
+    let of_nova = twin(LUN)
+        .replace("<devices>", "<metadata><a xmlns='http://openstack.org/xmlns/libvirt/nova/1.1'/></metadata><devices>");
+    assert_eq!(host.hook_with(&of_nova, "prepare"), "allowed");
+
+    host.files.allow_once("twin").unwrap();
+    assert_eq!(host.hook_with(&twin(LUN), "prepare"), "allowed");
+    assert_ne!(host.hook_with(&twin(LUN), "prepare"), "allowed");
+}
+
+#[test]
+fn a_guest_is_replaced_on_its_own_host_until_it_has_migrated_or_the_host_has_rebooted() {
+    let mut host = with_listed_disks(Location::Here);
+    assert_eq!(host.hook_with(&twin(LUN), "prepare"), "allowed");
+    host.files.mark(Marker::Migrated, &GUEST.to_string()).unwrap();
+    assert!(host.hook_with(&twin(LUN), "prepare").contains("left this host with it"));
+    host.files.note_return(GUEST);
+    assert_eq!(host.hook_with(&twin(LUN), "prepare"), "allowed");
+    host.boot = BootId([3; 16]);
+    assert!(host.hook_with(&twin(LUN), "prepare").contains("the cluster cannot be asked"));
 }

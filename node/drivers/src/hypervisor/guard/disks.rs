@@ -1,0 +1,112 @@
+//! The start guard's question about disks: which ones a definition would write, and the list that answers without a quorum.
+//!
+//! Nothing here calls libvirt, resolves a name, or looks into a file server's mount.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{self, BufRead, BufReader};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::Path;
+use std::sync::Arc;
+
+use quorumfence_machine::{DiskList, DiskQuestion, DiskWriter, GuestFile, HostDisks, InstanceId};
+use serde::{Deserialize, Serialize};
+
+use super::{GuardFiles, write_durably};
+use crate::hypervisor::mounts::Mounts;
+use crate::hypervisor::needs::{self, HostView, Pool};
+use crate::hypervisor::{definition, xml};
+
+/// The hook sends this in place of a guest's UUID, and then a [`DiskQuestion`] in JSON.
+pub const DISK_QUESTION: InstanceId = InstanceId([0; 16]);
+
+/// Its first line is the list without its guests. Each further line has one guest, so that the hook parses only those
+/// in which it finds a key.
+const LIST: &str = "disks.jsonl";
+
+/// The agent's answer to a [`DiskQuestion`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DiskAnswer {
+    /// A quorum knows of no other writer.
+    Free,
+    /// A quorum knows of this one.
+    Taken(DiskWriter),
+    /// No quorum answered.
+    NoQuorum,
+}
+
+impl GuardFiles {
+    /// Replaces the list of disks durably.
+    pub fn store_disk_list(&self, list: &DiskList) -> io::Result<()> {
+        let mut text = serde_json::to_vec(&DiskList { hosts: Vec::new(), ..list.clone() })?;
+        for owner in &list.hosts {
+            for guest in &owner.guests {
+                text.push(b'\n');
+                serde_json::to_writer(&mut text, &HostDisks { host: owner.host.clone(), guests: vec![guest.clone()] })?;
+            }
+        }
+        text.push(b'\n');
+        write_durably(&self.data_dir, LIST, &text)
+    }
+
+    /// Returns the digest of the stored list; that of an empty one if it is missing or damaged.
+    pub(in crate::hypervisor) fn disk_list_digest(&self) -> u64 {
+        let first_line =
+            fs::File::open(self.data_dir.join(LIST)).ok().and_then(|file| BufReader::new(file).lines().next());
+        let header = first_line.and_then(|line| serde_json::from_str::<DiskList>(&line.ok()?).ok());
+        header.map_or(0, |list| list.digest)
+    }
+
+    /// Returns the protected guests that have one of a question's disks, by the stored list.
+    pub(super) fn listed_users(&self, question: &DiskQuestion) -> Vec<DiskWriter> {
+        let text = fs::read_to_string(self.data_dir.join(LIST)).unwrap_or_default();
+        let Some((header, guests)) = text.split_once('\n') else { return Vec::new() };
+        let Ok(mut list) = serde_json::from_str::<DiskList>(header) else { return Vec::new() };
+        for key in BTreeSet::from_iter(question.disks.iter().flat_map(|disk| list.keys_of(disk))) {
+            for (at, _) in guests.match_indices(&key.to_string()) {
+                let start = guests[..at].rfind('\n').map_or(0, |end_of_last| end_of_last + 1);
+                let line = guests[start..].lines().next().unwrap_or_default();
+                list.hosts.extend(serde_json::from_str(line).ok().map(Arc::new));
+            }
+        }
+        list.users(question)
+    }
+
+    /// Returns the disks that a definition would write, under each name that this host has for them.
+    pub(super) fn written_disks(&self, text: &str) -> Vec<GuestFile> {
+        let Ok(document) = definition::document_of_any_length(text) else { return Vec::new() };
+        let names = BTreeSet::from_iter(needs::volumes(text).into_iter().map(|(pool, _)| pool));
+        let pools = BTreeMap::from_iter(names.iter().filter_map(|name| self.pool(name)));
+        let host = HostView { mounts: Mounts::read().unwrap_or_default(), pools, ..HostView::default() };
+        let mut disks = needs::exclusive_disks(document.root_element(), &host);
+        for disk in &mut disks {
+            // QEMU is about to have it mounted, and only file servers are mounted on demand.
+            disk.is_remote |= host.mounts.is_mounted_on_demand(Path::new(&disk.path));
+        }
+        let links = Vec::from_iter(disks.iter().flat_map(|disk| self.other_names(disk)));
+        disks.extend(links);
+        disks
+    }
+
+    /// Reads a storage pool from libvirt's files. A transient one has only the file of its state.
+    fn pool(&self, name: &str) -> Option<(String, Pool)> {
+        if name.contains('/') {
+            return None;
+        }
+        ["run/libvirt/storage", "etc/libvirt/storage"].into_iter().find_map(|directory| {
+            let text = fs::read_to_string(self.root.join(directory).join(format!("{name}.xml"))).ok()?;
+            let document = roxmltree::Document::parse(&text).ok()?;
+            Pool::parse(xml::text_of(document.descendants().find(|node| node.has_tag_name("pool"))?))
+        })
+    }
+
+    /// Returns a block device under each of udev's links. Another host may name it by any of them.
+    fn other_names(&self, disk: &GuestFile) -> Vec<GuestFile> {
+        let device = disk.path.starts_with("/dev/").then(|| fs::metadata(&disk.path).ok()).flatten();
+        let Some(device) = device.filter(|device| device.file_type().is_block_device()) else { return Vec::new() };
+        let (major, minor) = (rustix::fs::major(device.rdev()), rustix::fs::minor(device.rdev()));
+        let facts = fs::read_to_string(self.root.join(format!("run/udev/data/b{major}:{minor}"))).unwrap_or_default();
+        let links = facts.lines().filter_map(|line| line.strip_prefix("S:"));
+        links.map(|link| GuestFile { path: format!("/dev/{link}"), ..disk.clone() }).collect()
+    }
+}
