@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `paths` | Every path that the record names exists, and QEMU may open it. |
 //! | `pretend` | libvirt prepares the start, and builds QEMU's command line. |
+//! | `skipped` | The host has the CPUs, security models and cgroups for which that dry run does not look. |
 //! | `cards` | Every network has its link and its filters, and leads where the owner's does. |
 //! | `listeners` | Every address and port that QEMU would bind is this host's, and is free. |
 //! | data pools | An RBD image whose data is in a pool of its own can be written there. |
@@ -14,6 +15,7 @@ mod cards;
 mod listeners;
 mod paths;
 mod pretend;
+mod skipped;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -94,8 +96,7 @@ struct Capabilities {
     emulators: BTreeSet<PathBuf>,
     /// The user and the group of QEMU, as in `+64055:+64055`.
     label: String,
-    /// The numbers of the CPUs that are online.
-    cpus: BTreeSet<u32>,
+    features: skipped::HostFeatures,
 }
 
 impl TargetChecker {
@@ -186,13 +187,14 @@ impl Host {
         }
         let text = self.link.ask(Connect::capabilities).or_else(|error| unknown(error.message()))?;
         let document = roxmltree::Document::parse(&text).or_else(|error| unknown(error.to_string()))?;
-        let mut found = Capabilities::default();
+        let features = skipped::HostFeatures::read(document.root_element(), "/sys".as_ref());
+        let mut found = Capabilities { features, ..Capabilities::default() };
         for node in document.descendants() {
             let text_of = |name| child(node, name).and_then(|inner| inner.text()).unwrap_or_default();
             match node.tag_name().name() {
                 "emulator" => found.emulators.extend(std::fs::canonicalize(node.text().unwrap_or_default())),
                 "secmodel" if text_of("model") == "dac" => found.label = text_of("baselabel").into(),
-                "cpu" => found.cpus.extend(node.attribute("id").unwrap_or_default().parse::<u32>()),
+
                 _ => {}
             }
         }
@@ -206,7 +208,7 @@ impl Host {
         let capabilities = self.capabilities();
         worst([
             pretend::harmless(domain, &capabilities.emulators).and_then(|harmless| self.pretend(&harmless)),
-            pretend::check_pinning(domain, &capabilities.cpus),
+            capabilities.features.check(domain),
             cards::check(&self.link, domain, uplinks),
             listeners::check(domain),
             lock(&self.ports).check(domain),

@@ -25,6 +25,11 @@ const READ: u32 = 4;
 const WRITE: u32 = 2;
 const SEARCH: u32 = 1;
 
+/// Where each of the three sets of these bits stands in a mode.
+const OWNER: u32 = 6;
+const GROUP: u32 = 3;
+const OTHERS: u32 = 0;
+
 /// A path that must exist.
 #[derive(Debug)]
 pub(super) struct NamedPath {
@@ -132,21 +137,30 @@ impl Access {
     }
 
     /// Returns whether the mode of a file is sure to keep QEMU out.
-    fn is_denied(self, path: &Path, file: &Metadata, bits: u32) -> bool {
+    fn is_denied(self, path: &Path, file: &Metadata, bits: u32) -> Check<bool> {
         let allows = |shift: u32| (file.mode() >> shift) & bits == bits;
-        if self.user == 0 || allows(if file.uid() == self.user { 6 } else { 0 }) {
-            return false;
+        if self.user == 0 || allows(if file.uid() == self.user { OWNER } else { OTHERS }) {
+            return Ok(false);
+        }
+        if !allows(GROUP) {
+            return Ok(true);
         }
         // With an access control list, the group's bits are the most that its entries allow.
         let has_list = rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]).is_ok();
-        !(allows(3) && (has_list || file.gid() == self.group || self.may_be_in(file.gid())))
+        if has_list || file.gid() == self.group {
+            return Ok(false);
+        }
+        Ok(!self.groups()?.contains(&file.gid()))
     }
 
-    /// `id` also knows the groups in a directory service.
-    fn may_be_in(self, group: u32) -> bool {
+    /// `id` also knows the groups in a directory service. It fails while that is down.
+    fn groups(self) -> Check<Vec<u32>> {
         match std::process::Command::new("id").args(["-G", &self.user.to_string()]).output() {
-            Ok(listed) => String::from_utf8_lossy(&listed.stdout).split_whitespace().any(|id| id.parse() == Ok(group)),
-            Err(_) => true,
+            Ok(listed) if listed.status.success() => Ok(String::from_utf8_lossy(&listed.stdout)
+                .split_whitespace()
+                .filter_map(|id| id.parse().ok())
+                .collect()),
+            Ok(_) | Err(_) => unknown(format!("'id' cannot tell the groups of QEMU's user {}", self.user)),
         }
     }
 }
@@ -165,22 +179,26 @@ impl NamedPath {
         let Some(access) = self.access else { return Ok(()) };
         let user = access.user;
         for folder in self.path.ancestors().skip(1) {
-            if fs::metadata(folder).is_ok_and(|found| access.is_denied(folder, &found, SEARCH)) {
+            if let Ok(found) = fs::metadata(folder)
+                && access.is_denied(folder, &found, SEARCH)?
+            {
                 return no(format!("QEMU's user {user} may not enter {}", folder.display()));
             }
         }
-        if !access.is_denied(&self.path, &file, access.bits) {
+        // Whatever QEMU's groups are, libvirt can give it a file of root's.
+        if access.is_relabelled && (!file.is_file() || file.uid() == 0) {
+            return Ok(());
+        }
+        if !access.is_denied(&self.path, &file, access.bits)? {
             Ok(())
         } else if !access.is_relabelled {
             no(format!("QEMU's user {user} may not open {path}"))
-        } else if file.is_file() && file.uid() != 0 {
+        } else {
             // Neither root_squash nor libvirt's dynamic_ownership can be seen from here.
             unknown(format!(
                 "{path} belongs to user {}, and libvirt may be unable to give it to QEMU's user {user}",
                 file.uid()
             ))
-        } else {
-            Ok(())
         }
     }
 }
@@ -188,6 +206,17 @@ impl NamedPath {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_user_whose_groups_cannot_be_read_is_unknown_and_not_refused() {
+        use std::os::unix::fs::PermissionsExt;
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::set_permissions(file.path(), fs::Permissions::from_mode(0o660)).unwrap();
+        let access = Access { user: 3_999_999_999, group: 3_999_999_999, bits: READ | WRITE, is_relabelled: false };
+        let answer = NamedPath { path: file.path().into(), access: Some(access) }.check(&Mounts::default());
+        assert_eq!(answer, unknown("'id' cannot tell the groups of QEMU's user 3999999999"));
+    }
 
     #[test]
     fn every_path_of_the_host_counts_and_an_output_needs_only_its_folder() {

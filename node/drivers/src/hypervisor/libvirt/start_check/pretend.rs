@@ -56,19 +56,6 @@ pub(super) fn check_certificates(command_line: &str) -> Check {
     Ok(())
 }
 
-/// Checks that whatever is pinned has a CPU here. libvirt finds that out only once QEMU runs.
-pub(super) fn check_pinning(domain: Node<'_, '_>, online: &BTreeSet<u32>) -> Check {
-    let parts = domain.children().filter(|part| part.has_tag_name("vcpu") || part.has_tag_name("cputune"));
-    for set in parts.flat_map(|part| part.descendants()).filter_map(|node| node.attribute("cpuset")) {
-        // The ends of a range are enough, and a CPU that is left out with '^' is no number.
-        let mut named = set.split([',', '-']).filter_map(|cpu| cpu.parse().ok());
-        if !online.is_empty() && !named.any(|cpu| online.contains(&cpu)) {
-            return no(format!("it is pinned to CPU {set}, which this host lacks"));
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
