@@ -119,6 +119,11 @@ impl Laboratory {
         self.world().write_state(instance);
     }
 
+    /// Has a tool start a guest of another UUID on a host, with the disks of this one.
+    pub fn start_twin(&self, host: &HostId, original: InstanceId) {
+        self.world().start_twin(host, original);
+    }
+
     /// Takes an external snapshot of a running guest whose disk has [versions](Versions::disk).
     pub fn snapshot(&self, instance: InstanceId) {
         self.world().snapshot(instance);

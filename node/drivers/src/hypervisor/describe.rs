@@ -183,7 +183,7 @@ fn add_record(
 }
 
 /// Returns whether Nova has written a definition. The locks on such a guest's RBD images are removed if its host dies.
-fn is_novas(domain: Node<'_, '_>) -> bool {
+pub(super) fn is_novas(domain: Node<'_, '_>) -> bool {
     let mut elements = child(domain, "metadata").into_iter().flat_map(|metadata| metadata.children());
     elements.any(|node| node.tag_name().namespace().is_some_and(|name| name.starts_with(NOVA_NAMESPACES)))
 }

@@ -18,8 +18,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
-    Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Location, Outcome, Refusal, StartChecks, StorageReport,
+    Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Outcome, StartChecks, StorageReport,
 };
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -28,13 +29,16 @@ use super::describe::one_line;
 use super::guard::GuardFiles;
 use super::record::Record;
 use crate::monitor::systemd::Systemd;
-use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
+use crate::order::{Domain, Hypervisor, StartOrder, StartPlan};
 use crate::single_flight::lock;
 use crate::store::Stores;
 
 mod arrival;
+mod aside;
 mod attempts;
 mod chains;
+mod checkpoints;
+mod control;
 mod events;
 mod guest_agents;
 mod host;
@@ -43,20 +47,27 @@ mod incoming;
 mod inventory;
 mod last_known;
 mod leftovers;
+mod libvirt_guests;
 mod memory;
 mod migration;
 mod networks;
 mod operations;
 mod pools;
+mod reader;
 mod records;
 mod secrets;
 mod session;
+mod snapshots;
 mod stalls;
 mod stamp;
 mod start;
 mod start_check;
 mod state;
+mod tags;
+mod upkeep;
 
+use aside::DefinedAgain;
+pub use aside::put_definition_back;
 use attempts::Attempts;
 use events::EventState;
 pub use guest_agents::GuestAgents;
@@ -65,6 +76,7 @@ use in_flight::StartInFlight;
 pub use in_flight::Starts;
 use memory::InventoryCache;
 use pools::PoolLister;
+use reader::GuestReader;
 use records::RecordReader;
 use secrets::Secrets;
 use session::{Call, ConnectionManager, Session};
@@ -72,15 +84,14 @@ use stalls::StallDetector;
 use stamp::DirectoryTimes;
 use start::Start;
 pub use start_check::TargetChecker;
+use tags::TagMemory;
+use upkeep::Upkeep;
 
 /// Most libvirt calls at a time, hung ones included. Four hung calls mean that libvirt is gone: the fifth is `Busy`.
 pub const CALLS_MAX: usize = 4;
 
 /// Most reasons of failures that are remembered. The agent reads each as soon as its call has returned.
 const FAILURES_MAX: usize = 1024;
-
-/// How long the log read that authorizes a requested start stays valid.
-const REQUEST_LIFE: Duration = Duration::from_secs(5);
 
 /// The hypervisor of a libvirt connection URI.
 #[derive(Debug)]
@@ -95,6 +106,11 @@ pub struct Libvirt {
     host: Arc<HostReader>,
     /// `None` unless libvirt's driver is QEMU.
     records: Option<Arc<RecordReader>>,
+    reader: Option<Arc<GuestReader>>,
+    tags: Option<Arc<TagMemory>>,
+    /// Held by a migration while libvirt lacks its guest's snapshot records.
+    moving_records: Arc<Mutex<()>>,
+    defined_again: Arc<DefinedAgain>,
     systemd: Box<Systemd>,
     pools: Box<PoolLister>,
     stalls: StallDetector,
@@ -111,6 +127,8 @@ struct DriverState {
     /// From before the last inventory.
     stamp: DirectoryTimes,
     table: GuardTable,
+    disk_list_digest: u64,
+    definitions: Option<DefinitionReport>,
     attempts: Attempts,
     failures: BTreeMap<InstanceId, String>,
     /// The guests whose autostart could not be switched off.
@@ -126,7 +144,25 @@ struct DriverState {
 impl Libvirt {
     /// Returns the hypervisor behind `uri`, such as `qemu:///system`. Connects with the first order.
     pub fn new(uri: &str) -> Self {
+        Self::with_files(uri, None)
+    }
+
+    /// Returns the QEMU driver of this machine, together with its start guard.
+    pub fn guarded(uri: &str, files: GuardFiles) -> Self {
+        Self::with_files(uri, Some(files))
+    }
+
+    fn with_files(uri: &str, files: Option<GuardFiles>) -> Self {
         let event_state = Arc::<EventState>::default();
+        let records = uri.starts_with("qemu").then(|| Arc::new(RecordReader::new(uri)));
+        let tags = files.clone().map(|files| Arc::new(TagMemory::open(files)));
+        let reader =
+            records.clone().map(|records| GuestReader::new(uri, records, tags.clone(), Arc::clone(&event_state)));
+        let seen = DriverState {
+            table: files.as_ref().map(GuardFiles::table).unwrap_or_default(),
+            disk_list_digest: files.as_ref().map_or(0, GuardFiles::disk_list_digest),
+            ..DriverState::default()
+        };
         // Calls about storage may hang, so they have a connection of their own.
         let storage_link = Arc::new(ConnectionManager::new(uri, Arc::default()));
         Self {
@@ -138,19 +174,17 @@ impl Libvirt {
             event_state,
             memory: InventoryCache::default(),
             host: Arc::new(HostReader::new(uri)),
-            records: uri.starts_with("qemu").then(|| Arc::new(RecordReader::new(uri))),
+            records,
+            reader: reader.map(Arc::new),
+            tags,
+            moving_records: Arc::default(),
+            defined_again: Arc::default(),
             systemd: Box::default(),
             pools: Box::new(PoolLister::new(Arc::clone(&storage_link))),
             stores: Arc::new(Stores::new(Arc::new(Secrets::new(storage_link)))),
-            files: None,
-            seen: Arc::default(),
+            files,
+            seen: Arc::new(Mutex::new(seen)),
         }
-    }
-
-    /// Returns the QEMU driver of this machine, together with its start guard.
-    pub fn guarded(uri: &str, files: GuardFiles) -> Self {
-        let seen = Arc::new(Mutex::new(DriverState { table: files.table(), ..DriverState::default() }));
-        Self { files: Some(files), seen, ..Self::new(uri) }
     }
 
     /// Returns the starts that this driver has under way, which the start guard lets through.
@@ -219,6 +253,7 @@ impl Libvirt {
             files: self.files.clone(),
             obstacle: None,
             refreshes_pools: true,
+            order: None,
         }
     }
 
@@ -273,29 +308,27 @@ impl Hypervisor for Libvirt {
         let deadline = deadline.saturating_sub(began.elapsed());
         let files = self.files.clone();
         let table = lock(&self.seen).table.clone();
-        let reader = Arc::clone(&self.host);
-        let records = self.records.clone();
+        let host_reader = Arc::clone(&self.host);
+        let (reader, moving_records) = (self.reader.clone(), Arc::clone(&self.moving_records));
         let arriving = lock(&self.seen).arriving.clone();
         let list = move |session: &Session| {
-            let mut host = reader.view(session, &pools, files.as_ref())?;
+            let mut host = host_reader.view(session, &pools, files.as_ref())?;
             host.details.monitors.errors.extend(pools_error);
-            let mut domains = inventory::list(session.connect(), &host, records.as_deref())?;
-            // This comes before the report, which would make an old definition the cluster's.
-            if files.as_ref().is_some_and(|files| arrival::define_all(session, &domains, &table, &arriving, files)) {
-                domains = inventory::list(session.connect(), &host, records.as_deref())?;
-            }
-            host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
-            if let Some(files) = files {
+            let (domains, definitions) = if let Some(files) = &files {
                 *host.details.restores_state = files.state_client().is_available();
-                domains
-                    .iter_mut()
-                    .for_each(|domain| domain.details.start_deferred = files.is_deferred(domain.instance));
-            }
+                let upkeep =
+                    Upkeep { session, files, table: &table, arriving: &arriving, moving_records: &moving_records };
+                upkeep.list(&host, reader.as_deref()).map(|(domains, definitions)| (domains, Some(definitions)))?
+            } else {
+                let readings = inventory::list(session.connect(), &host, reader.as_deref())?;
+                (readings.into_iter().map(|reading| reading.domain).collect(), None)
+            };
+            host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
             let steady = stalls::steady(session.connect(), &domains)?;
-            Ok((domains, host, steady))
+            Ok((domains, host, steady, definitions))
         };
         let mut listed = self.call(Call::Read, deadline, deadline, list).await;
-        if let (Outcome::Observed((domains, host, _)), Some(records)) = (&mut listed, &self.records) {
+        if let (Outcome::Observed((domains, host, ..)), Some(records)) = (&mut listed, &self.records) {
             host.details.failure_signs.lost_uplinks = records.complete(domains, host).await;
             *host.details.start_checks = Some(self.start_checks(domains));
         }
@@ -303,11 +336,12 @@ impl Hypervisor for Libvirt {
             Outcome::Observed((domains, ..)) => self.ending_with_host(domains).await,
             Outcome::Refused(_) | Outcome::Unknown(_) => BTreeSet::new(),
         };
-        listed.map(|(mut domains, view, steady)| {
+        listed.map(|(mut domains, view, steady, definitions)| {
             let mut host = view.details;
             self.stalls.mark(&mut domains, &steady, &mut host.monitors.guests);
             let mut seen = lock(&self.seen);
             seen.host = host;
+            seen.definitions = definitions;
             *seen.host.storage = Some(StorageReport {
                 io_errors: self.event_state.io_errors(),
                 lock_waits: seen.attempts.lock_waits(),
@@ -357,98 +391,6 @@ impl Hypervisor for Libvirt {
 
     fn autostarts(&self) -> u32 {
         u32::try_from(lock(&self.seen).autostarts.len()).unwrap_or(u32::MAX)
-    }
-}
-
-impl GuestControl for Libvirt {
-    fn host_details(&self) -> HostDetails {
-        lock(&self.seen).host.clone()
-    }
-
-    async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {
-        type Order = Box<dyn FnOnce(&Session, InstanceId) -> Result<(), Failure> + Send>;
-        let takes_autostart = operation == Operation::TakeAutostart;
-        if matches!(operation, Operation::Shutdown | Operation::Destroy) {
-            self.event_state.forget_crash(instance);
-        }
-        let order: Order = match operation {
-            Operation::Start { definition, plan } => {
-                let started =
-                    self.start_guest(self.start_of(instance, &definition, plan), None, deadline, REQUEST_LIFE).await;
-                let has_crashed = started == Outcome::Observed(InstanceState::Crashed);
-                return if has_crashed { Outcome::Refused(Refusal::Hypervisor) } else { started.map(drop) };
-            }
-            Operation::Migrate(plan) => return self.migrate(instance, *plan, deadline).await,
-            Operation::PrepareMigration(plan) => {
-                if let Err(objection) = self.stores.verify(&plan.stores).await {
-                    self.failure_recorder(instance)(&Failure::Refused(format!("{} {objection}", plan.migration.to)));
-                    return Outcome::Refused(Refusal::Hypervisor);
-                }
-                match Record::read(&plan.definition).persistent {
-                    Some(persistent) => lock(&self.seen).arriving.insert(instance, persistent),
-                    None => lock(&self.seen).arriving.remove(&instance),
-                };
-                let files = self.files.clone();
-                Box::new(move |session, instance| incoming::prepare(session.connect(), instance, &plan, files.as_ref()))
-            }
-            Operation::Define { definition, plan } => {
-                if let Err(objection) = self.stores.verify(&plan.conditions.stores).await {
-                    self.failure_recorder(instance)(&Failure::Refused(format!("the target {objection}")));
-                    return Outcome::Refused(Refusal::Hypervisor);
-                }
-                let start = self.start_of(instance, &definition, plan);
-                Box::new(move |session, _| start.define_only(session))
-            }
-            Operation::DestroyIncomplete => Box::new(operations::destroy_incomplete),
-            // A start that libvirt has not answered has passed the start guard, and may still take effect.
-            Operation::Release if self.starting.resumes(instance).is_some() => return Outcome::Unknown(Doubt::Busy),
-            Operation::Release => Box::new(operations::release),
-            Operation::Ping => Box::new(|session, instance| state::find(session.connect(), instance).map(drop)),
-            Operation::Shutdown => {
-                let seen = Arc::clone(&self.seen);
-                Box::new(move |session, instance| {
-                    // A guest that has panicked may still have a process, and then it is not stopped.
-                    if operations::running(session.connect(), instance)?.is_none() {
-                        lock(&seen).dismissed_crashes.insert(instance);
-                    }
-                    operations::shutdown(session, instance)
-                })
-            }
-            Operation::Destroy => Box::new(|session, instance| operations::destroy(session, instance).map(drop)),
-            Operation::Tag(change) => Box::new(move |session, instance| operations::tag(session, instance, &change)),
-            Operation::TakeAutostart => Box::new(operations::take_autostart),
-            Operation::ReturnAutostart => {
-                Box::new(|session, instance| operations::give_autostart(session, instance, true))
-            }
-        };
-        let outcome = self.change(instance, deadline, deadline, move |session| order(session, instance)).await;
-        if takes_autostart && outcome != Outcome::Observed(()) {
-            lock(&self.seen).autostarts.insert(instance);
-        }
-        outcome
-    }
-
-    fn failure(&self, instance: InstanceId) -> Option<String> {
-        lock(&self.seen).failures.get(&instance).cloned()
-    }
-
-    fn guard_table(&self) -> GuardTable {
-        lock(&self.seen).table.clone()
-    }
-
-    async fn store_guard_table(&self, table: GuardTable) -> bool {
-        let (files, stored) = (self.files.clone(), table.clone());
-        let written =
-            tokio::task::spawn_blocking(move || files.iter().try_for_each(|files| files.store_table(&stored)));
-        if let Err(error) = written.await.unwrap_or_else(|error| Err(error.into())) {
-            tracing::error!(%error, "the start guard's table cannot be written; check the disk of the agent's directory");
-            return false;
-        }
-        let mut seen = lock(&self.seen);
-        // Once a guest has arrived, its definition here may become a leftover like any other.
-        seen.arriving.retain(|id, _| !table.guests.get(id).is_some_and(|known| known.location == Location::Here));
-        seen.table = table;
-        true
     }
 }
 

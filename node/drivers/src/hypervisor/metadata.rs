@@ -26,10 +26,16 @@ pub(super) fn has_autostart_note(domain: Node<'_, '_>, instance: InstanceId) -> 
         .is_some_and(|note| note.attribute("of").is_none_or(|of| of == instance.to_string()))
 }
 
-/// Returns whether a definition says that the guest is not to be protected. A missing or misspelt tag says nothing.
+/// Returns whether a definition says that the guest is not to be protected. A missing or misspelt tag says nothing,
+/// and neither does an opt-out that names another guest.
 pub(super) fn opts_out(domain: Node<'_, '_>) -> bool {
     if let Some(tag) = element(domain, TAG_NAMESPACE) {
-        return tag.has_attribute("enabled") && matches!(definition::enabled(tag.attribute("enabled")), Ok(false));
+        // A clone gets a copy of its template's tag.
+        let uuid = child(domain, "uuid").and_then(|uuid| uuid.text()).map(str::trim);
+        let is_copied = tag.attribute("of").is_some_and(|of| Some(of) != uuid);
+        let says_no =
+            tag.has_attribute("enabled") && matches!(definition::enabled(tag.attribute("enabled")), Ok(false));
+        return says_no && !is_copied;
     }
     let Some(metadata) = child(domain, "metadata") else { return false };
     metadata.descendants().any(|node| definition::ha_enabled(node) == Some(false))
@@ -128,6 +134,12 @@ impl Protection {
             heartbeat: change.heartbeat.unwrap_or(guest.details.heartbeat),
             copies_state: change.copy_state.unwrap_or(!*guest.details.refuses_copies),
         })
+    }
+
+    /// Returns the tag that the cluster writes for a guest. An opt-out names the guest, so that it does not hold for a clone.
+    pub(super) fn element_of(&self, instance: InstanceId) -> String {
+        let element = self.element();
+        if self.enabled { element } else { element.replacen("/>", &format!(" of='{instance}'/>"), 1) }
     }
 
     /// Returns the tag, without its namespace.

@@ -120,6 +120,12 @@ pub enum GuestChange {
     Wrote(Versions),
     /// The log has these versions of it.
     Recorded(Versions),
+    /// A guest of another UUID has started, and has written its disk.
+    TwinStarted,
+    /// The start guard has refused such a guest.
+    TwinRefused,
+    /// The log has found that its definition on this host has other disks than the record that it was recovered from.
+    StaleRecordFound,
 }
 
 /// The versions of a guest's disks and of its TPM state. Zero is what a guest begins with.
@@ -160,6 +166,9 @@ impl fmt::Display for GuestChange {
             Self::Destroyed => "is destroyed",
             Self::WritesBlocked => "runs on without its disks",
             Self::WritesAllowed => "gets its disks back",
+            Self::StaleRecordFound => "is found to have had other disks than its record",
+            Self::TwinStarted => "has its disk written by a guest of another UUID",
+            Self::TwinRefused => "has its disk guarded against a guest of another UUID",
         })
     }
 }

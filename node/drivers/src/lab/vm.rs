@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Added, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport, Outcome,
-    Refusal, StartChecks,
+    Added, DiskList, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport,
+    Outcome, Refusal, StartChecks,
 };
 use tokio::time::{sleep, timeout};
 
@@ -214,6 +214,8 @@ impl GuestControl for LaboratoryHypervisor {
         let Some(mode) = self.mode().filter(|mode| *mode != HypervisorMode::Hangs) else {
             return self.silence(deadline).await;
         };
+        // Simulated guests have no snapshot records.
+        let operation = if let Operation::WithSnapshots(operation) = operation { *operation } else { operation };
         if let Operation::Migrate(plan) = &operation {
             return self.migrate(instance, &plan.migration.to).await;
         }
@@ -255,6 +257,7 @@ impl GuestControl for LaboratoryHypervisor {
             Operation::ReturnAutostart => world.move_autostart(host, instance, false),
             // Simulated guests have no files that a migration could overwrite.
             Operation::PrepareMigration(_) | Operation::Migrate(_) => {}
+            Operation::SetAside | Operation::WithSnapshots(_) => return Outcome::Refused(Refusal::Unsupported),
         }
         Outcome::Observed(())
     }
@@ -268,6 +271,16 @@ impl GuestControl for LaboratoryHypervisor {
 
     fn guard_table(&self) -> GuardTable {
         self.laboratory.world().guard_table(&self.host)
+    }
+
+    fn disk_list_digest(&self) -> Option<u64> {
+        self.laboratory.world().disk_list_digest(&self.host)
+    }
+
+    async fn store_disk_list(&self, list: Arc<DiskList>) {
+        if self.defect() != Some(Defect::FullDisk) {
+            self.laboratory.world().store_disk_list(&self.host, list);
+        }
     }
 
     async fn store_guard_table(&self, table: GuardTable) -> bool {

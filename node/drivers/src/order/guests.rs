@@ -1,10 +1,12 @@
 //! Guest control interface: operators' requests, autostart and the start guard's table.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
-    GuardTable, GuestDetails, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration, NetworkDisk,
-    Outcome, RecordOrigin, StartConditions, StateRestore, StoreNeed, TagChange,
+    DiskList, GuardTable, GuestDetails, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration,
+    NetworkDisk, Outcome, RecordOrigin, StartConditions, StateRestore, StoreNeed, TagChange,
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +31,22 @@ pub trait GuestControl: Send + Sync + 'static {
 
     /// Replaces that table durably, and returns whether it did.
     fn store_guard_table(&self, table: GuardTable) -> impl Future<Output = bool> + Send;
+
+    /// Returns the digest of the list of disks that the start guard reads; `None` if this driver keeps none.
+    fn disk_list_digest(&self) -> Option<u64> {
+        None
+    }
+
+    /// Replaces that list durably. After a failure it keeps its digest.
+    fn store_disk_list(&self, _list: Arc<DiskList>) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Returns the snapshot records at the last inventory. As leftovers it names every persistent definition without a
+    /// process, because only the agent knows whose they are.
+    fn definitions(&self) -> Option<DefinitionReport> {
+        None
+    }
 }
 
 /// An operation on one guest.
@@ -68,6 +86,11 @@ pub enum Operation {
         /// How.
         plan: StartPlan,
     },
+    /// Takes its definition out of the hypervisor, unless it has a process or a saved image, and keeps all of it. The
+    /// inventory goes on listing it as stopped, and whatever needs the definition puts it back.
+    SetAside,
+    /// Does a [`Self::Migrate`] or a [`Self::Release`], and sends the records of its snapshots and checkpoints along.
+    WithSnapshots(Box<Operation>),
 }
 
 /// A live migration, with what the log says about its guest.

@@ -104,6 +104,7 @@ impl Libvirt {
             return Outcome::Unknown(Doubt::Timeout);
         };
         start.obstacle = obstacle;
+        start.order = token;
         // A slow refresh that does not find the volume would make every attempt late.
         start.refreshes_pools = !attempt.was_late;
         // Older cluster versions name no stores, and could neither show a wait for a lock nor end it.

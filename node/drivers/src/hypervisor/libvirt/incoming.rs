@@ -8,7 +8,7 @@ use virt::connect::Connect;
 
 use super::inventory::migratable_definition;
 use super::state::{find, runs};
-use super::{Failure, host, leftovers, networks, pools};
+use super::{Failure, aside, host, leftovers, networks, pools};
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::needs;
 use crate::hypervisor::record::Record;
@@ -24,6 +24,7 @@ pub(super) fn prepare(
     let to = &plan.migration.to;
     let host = host::storage(connect, &plan.definition)?;
     pools::discover_volumes(connect, &plan.definition);
+    aside::put_back(connect, instance, guard);
     let present = find(connect, instance)?;
     if present.as_ref().map(runs).transpose()? == Some(true) {
         return Err(Failure::Refused(format!("a copy of it is running on {to}")));

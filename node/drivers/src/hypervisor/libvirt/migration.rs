@@ -1,7 +1,7 @@
 //! Outgoing live migration. It is peer-to-peer, so libvirt finishes it or rolls it back even if the agent ends, and pre-copy, so
 //! the guest is whole on this host until it runs on the target. The definition and the files here are kept (S11).
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use virt::sys;
 
 use super::session::{Call, ConnectionManager, Session};
 use super::state::{find, state};
-use super::{Failure, Libvirt, host, operations};
+use super::{Failure, Libvirt, host, lock, operations, snapshots};
+use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::needs;
 use crate::order::MigrationPlan;
 
@@ -26,16 +27,30 @@ const TIMED_OUT: &str = "it did not finish in time and was aborted; allow more w
 
 impl Libvirt {
     /// Migrates on a thread and a connection of its own, so that no other call waits for it.
-    pub(super) async fn migrate(&self, instance: InstanceId, plan: MigrationPlan, deadline: Duration) -> Outcome<()> {
+    pub(super) async fn migrate(
+        &self,
+        instance: InstanceId,
+        plan: MigrationPlan,
+        with_snapshots: bool,
+        deadline: Duration,
+    ) -> Outcome<()> {
         let Ok(permit) = Arc::clone(&self.migrating).try_acquire_owned() else { return Outcome::Unknown(Doubt::Busy) };
         let (link, remember) =
             (ConnectionManager::new(self.link.uri(), Arc::default()), self.failure_recorder(instance));
         let until = Instant::now() + deadline.min(plan.migration.timeout.into());
         let (sender, receiver) = oneshot::channel();
+        let files = self.files.clone().filter(|_| with_snapshots);
+        let moving_records = Arc::clone(&self.moving_records);
         let started = thread::Builder::new().name("libvirt-migrate".into()).spawn(move || {
             let is_over = || sender.is_closed() || Instant::now() >= until;
-            let outcome = link
-                .execute(Call::Change, until, |session| run(session, instance, &plan, &is_over).inspect_err(remember));
+            let outcome = link.execute(Call::Change, until, |session| {
+                let migrate = || run(session, instance, &plan, &is_over);
+                match &files {
+                    Some(files) => with_records(session.connect(), instance, files, &moving_records, migrate),
+                    None => migrate(),
+                }
+                .inspect_err(remember)
+            });
             drop(permit);
             if let Err(outcome) = sender.send(outcome) {
                 tracing::info!(%instance, ?outcome, "a migration ended after its request was closed");
@@ -49,6 +64,37 @@ impl Libvirt {
             Err(_) => Outcome::Unknown(Doubt::Timeout),
         }
     }
+}
+
+/// Has a guest's snapshot records follow a migration, or stay if the guest does.
+fn with_records(
+    connect: &Connect,
+    instance: InstanceId,
+    files: &GuardFiles,
+    moving_records: &Mutex<()>,
+    migrate: impl FnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let _inventory_keeps_out = lock(moving_records);
+    // With a job, either this migration has begun before the agent restarted, or libvirt will refuse it.
+    let packed = match still_here(connect, instance)? {
+        Some(guest) if !has_job(&guest) => operations::keep_state(connect, &guest)
+            .and_then(|()| snapshots::settle(connect, Some(&guest), instance, files))
+            .and_then(|()| snapshots::pack(&guest, instance, files)),
+        Some(_) | None => Ok(()),
+    };
+    let migrated = packed.and_then(|()| migrate());
+    let settled =
+        stayed(connect, instance).and_then(|guest| snapshots::settle(connect, guest.as_ref(), instance, files));
+    if let Err(error) = settled {
+        tracing::warn!(%instance, %error, "a guest's snapshot records are not settled yet; the next inventory tries again");
+    }
+    migrated
+}
+
+/// Returns the guest, unless a migration has taken it away.
+pub(super) fn stayed(connect: &Connect, instance: InstanceId) -> Result<Option<Guest>, Failure> {
+    let Some(guest) = find(connect, instance)? else { return Ok(None) };
+    Ok((state(&guest)? != InstanceState::Migrated).then_some(guest))
 }
 
 fn run(
@@ -184,7 +230,7 @@ fn supervise(guest: &Guest, is_over: &impl Fn() -> bool, has_ended: impl Fn() ->
 }
 
 /// `job_stats` would name the kind of job, but virt 0.5 frees its result with the wrong allocator.
-fn has_job(guest: &Guest) -> bool {
+pub(super) fn has_job(guest: &Guest) -> bool {
     guest.job_info().is_ok_and(|job| job.r#type != sys::VIR_DOMAIN_JOB_NONE.cast_signed())
 }
 

@@ -7,6 +7,7 @@ use virt::sys;
 
 use super::session::Session;
 use super::state::{find, is_in_post_copy, runs};
+use super::tags::TagMemory;
 use super::{Failure, inventory};
 use crate::hypervisor::definition::{TAG_KEY, TAG_NAMESPACE};
 use crate::hypervisor::metadata::{AUTOSTART_NAMESPACE, Protection, autostart_note};
@@ -54,10 +55,22 @@ pub(super) fn release(session: &Session, instance: InstanceId) -> Result<(), Fai
     Ok(())
 }
 
-pub(super) fn tag(session: &Session, instance: InstanceId, change: &TagChange) -> Result<(), Failure> {
+pub(super) fn tag(
+    session: &Session,
+    instance: InstanceId,
+    change: &TagChange,
+    memory: Option<&TagMemory>,
+) -> Result<(), Failure> {
     let guest = defined(session, instance)?;
-    if let Some(protection) = Protection::changed(&inventory::read(&guest, &HostView::default(), None)?, change) {
-        set_metadata(&guest, TAG_NAMESPACE, Some(&protection.element()))?;
+    let before = inventory::read(&guest, &HostView::default(), None, memory)?.domain;
+    if let Some(protection) = Protection::changed(&before, change) {
+        // A segment's default is nobody's choice, so a tag in a later definition overrules it. If that definition has
+        // none, the log has the tag written again.
+        let is_default = before.details.notes.is_undecided && protection.enabled;
+        match memory.filter(|memory| !is_default || memory.knows(instance)) {
+            Some(memory) => memory.write(&guest, instance, protection.element_of(instance))?,
+            None => set_metadata(&guest, TAG_NAMESPACE, Some(&protection.element_of(instance)))?,
+        }
     }
     // If the guest is protected, the agent takes its autostart over afterwards.
     change.autostart.map_or(Ok(()), |autostart| give_autostart(session, instance, autostart))
@@ -96,11 +109,21 @@ pub(super) fn keep_state(connect: &Connect, guest: &Guest) -> Result<(), Failure
     Ok(())
 }
 
-fn set_metadata(guest: &Guest, namespace: &str, element: Option<&str>) -> Result<(), Failure> {
+pub(super) fn set_metadata(guest: &Guest, namespace: &str, element: Option<&str>) -> Result<(), Failure> {
     let live = if runs(guest)? { sys::VIR_DOMAIN_AFFECT_LIVE } else { 0 };
     let persistent = if guest.is_persistent()? { sys::VIR_DOMAIN_AFFECT_CONFIG } else { 0 };
+    set_metadata_in(guest, namespace, element, live | persistent)
+}
+
+/// Changes the live definition, the persistent one or both, as `flags` say.
+pub(super) fn set_metadata_in(
+    guest: &Guest,
+    namespace: &str,
+    element: Option<&str>,
+    flags: u32,
+) -> Result<(), Failure> {
     let kind = sys::VIR_DOMAIN_METADATA_ELEMENT.cast_signed();
-    Ok(guest.set_metadata(kind, element, element.map(|_| TAG_KEY), Some(namespace), live | persistent)?)
+    Ok(guest.set_metadata(kind, element, element.map(|_| TAG_KEY), Some(namespace), flags)?)
 }
 
 pub(super) fn running(connect: &Connect, instance: InstanceId) -> Result<Option<Guest>, Failure> {

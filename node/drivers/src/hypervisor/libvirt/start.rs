@@ -3,7 +3,7 @@
 //! A refusal says that the guest does not run here, so that another host may get it. It is given only after libvirt was asked for
 //! the guest and runs none.
 
-use quorumfence_machine::{InstanceId, InstanceState, StateKind};
+use quorumfence_machine::{InstanceId, InstanceState, StateKind, Token};
 use virt::connect::Connect;
 use virt::domain::Domain as Guest;
 use virt::sys;
@@ -11,7 +11,7 @@ use virt::sys;
 use super::inventory::{inactive_definition, migratable_definition};
 use super::session::{Fault, Session};
 use super::state::{ProcessState, find, process_state, runs, state};
-use super::{Failure, host, leftovers, networks, operations, pools};
+use super::{Failure, aside, host, leftovers, networks, operations, pools, snapshots};
 use crate::hypervisor::describe::{describe, has_same_disks};
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::record::Record;
@@ -32,6 +32,8 @@ pub(super) struct Start {
     /// Why it is refused unless the guest runs already.
     pub(super) obstacle: Option<String>,
     pub(super) refreshes_pools: bool,
+    /// The recovery's order; `None` for a request on the guest's own host.
+    pub(super) order: Option<Token>,
 }
 
 /// How to take back the definition of a start that was refused.
@@ -107,15 +109,21 @@ impl Start {
         if let Some(reason) = &self.obstacle {
             return Err(Failure::Refused(reason.clone()));
         }
+        aside::put_back(session.connect(), self.instance, self.files.as_ref());
         let present = find(session.connect(), self.instance)?;
-        if let Some(guest) = present.as_ref().filter(|_| self.plan.keeps_definition) {
+        // The guest may have run since this order first defined it. What this host has of it is then the newest.
+        let is_repeated =
+            self.files.iter().zip(self.order).any(|(files, order)| files.has_noted_order(self.instance, order));
+        if let Some(guest) = present.as_ref().filter(|_| self.plan.keeps_definition || is_repeated) {
             let own = migratable_definition(guest)?;
             let text = if self.restarts_as_it_ran(&own)? { Text::Record } else { Text::Defined };
             let started = if text == Text::Record { &self.record.started } else { &own };
             self.check_mounts(session.connect(), started)?;
             networks::require_free_taps(started)?;
             self.discover_volumes(session.connect(), started);
-            self.restore_state()?;
+            if !is_repeated {
+                self.restore_state()?;
+            }
             return self.boot(session, guest, text);
         }
         self.prepare(session)?;
@@ -125,7 +133,15 @@ impl Start {
         }
         let guest = self.define(session, undo)?;
         self.restore_state()?;
-        self.boot(session, &guest, self.define_pending_edits(session)?)
+        let text = self.define_pending_edits(session)?;
+        self.note_order(self.order);
+        self.boot(session, &guest, text)
+    }
+
+    fn note_order(&self, order: Option<Token>) {
+        if let Some(files) = self.files.as_ref().filter(|_| self.order.is_some()) {
+            files.note_order(self.instance, order);
+        }
     }
 
     /// Returns whether a guest's own host starts the record, and not the persistent definition that it has.
@@ -168,11 +184,16 @@ impl Start {
         if self.runs(session.connect())? {
             return Err(Failure::Refused("a copy of it is running on the target".into()));
         }
+        aside::put_back(session.connect(), self.instance, self.files.as_ref());
         self.prepare(session)?;
         let mut undo = Undo::Nothing;
-        let defined = self.define(session, &mut undo).and_then(|_| {
+        let defined = self.define(session, &mut undo).and_then(|guest| {
             self.restore_state()?;
-            self.define_pending_edits(session).map(drop)
+            self.define_pending_edits(session)?;
+            let Some(files) = &self.files else { return Ok(()) };
+            snapshots::unpack(&guest, self.instance, files)?;
+            files.note_return(self.instance);
+            Ok(())
         });
         if defined.is_err()
             && let Err(error) = self.undo(session.connect(), undo)
@@ -286,6 +307,9 @@ impl Start {
 
     fn undo(&self, connect: &Connect, undo: Undo) -> Result<(), Failure> {
         let texts = [self.record.started.as_str(), self.record.to_define()];
+        if !matches!(undo, Undo::Nothing) {
+            self.note_order(None);
+        }
         match (undo, find(connect, self.instance)?) {
             (Undo::Nothing, _) | (_, None) => {}
             (Undo::Define(old), Some(_)) => drop(connect.define_domain_xml(&old)?),
@@ -302,7 +326,7 @@ impl Start {
 }
 
 /// Returns the flags with which this version of libvirt undefines a guest, and deletes none of its state.
-fn flags_to_keep_state(version: u32, has_tpm: bool) -> Result<sys::virDomainUndefineFlagsValues, Failure> {
+pub(super) fn flags_to_keep_state(version: u32, has_tpm: bool) -> Result<sys::virDomainUndefineFlagsValues, Failure> {
     if !has_tpm {
         Ok(sys::VIR_DOMAIN_UNDEFINE_KEEP_NVRAM)
     } else if version >= KEEP_TPM_SINCE {

@@ -3,9 +3,11 @@
 //! The guard here decides by the agent's table alone, as the real one does while the agent or the quorum is away.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorumfence_machine::{
-    GuardTable, GuestDetails, HostId, InstanceId, InstanceState, StartVerdict, StateKind, TagChange, Token,
+    DiskList, DiskQuestion, GuardTable, GuestDetails, HostId, InstanceId, InstanceState, Location, StartVerdict,
+    StateKind, TagChange, Token,
 };
 
 use super::versions::Tpm;
@@ -28,6 +30,9 @@ pub(super) struct Disk {
     pub(super) tpms: BTreeMap<InstanceId, Tpm>,
     has_guard: bool,
     table: GuardTable,
+    disk_list: Arc<DiskList>,
+    /// The last order that has defined each guest here.
+    orders: BTreeMap<InstanceId, Token>,
 }
 
 impl Machine {
@@ -80,6 +85,40 @@ impl World {
         if let Some(machine) = self.hosts.get_mut(host) {
             machine.disk.table = table;
         }
+    }
+
+    /// Returns `None` on a host without the start guard.
+    pub(in crate::lab) fn disk_list_digest(&self, host: &HostId) -> Option<u64> {
+        self.hosts.get(host).filter(|machine| machine.disk.has_guard).map(|machine| machine.disk.disk_list.digest)
+    }
+
+    pub(in crate::lab) fn store_disk_list(&mut self, host: &HostId, list: Arc<DiskList>) {
+        if let Some(machine) = self.hosts.get_mut(host) {
+            machine.disk.disk_list = list;
+        }
+    }
+
+    /// Has a tool define a guest anew on a host, untagged and under another UUID, and start it for a moment.
+    ///
+    /// The guard can know only the disks that were in its agent's last list, so the tool takes a text that names those.
+    pub(in crate::lab) fn start_twin(&mut self, host: &HostId, original: InstanceId) {
+        let Some(machine) = self.hosts.get(host).filter(|machine| machine.is_up()) else { return };
+        let Some(boot) = machine.boot.filter(|_| machine.disk.has_guard && machine.disk.table.enforced) else { return };
+        let mut copies = self.hosts.values().filter_map(|machine| machine.running.get(&original));
+        let Some(running) = copies.next() else { return };
+        let twin = InstanceId(original.0.map(|byte| !byte));
+        let question = DiskQuestion { instance: twin, disks: running.details.exclusive_disks.to_vec() };
+        let users = machine.disk.disk_list.users(&question);
+        if users.is_empty() {
+            return;
+        }
+        let is_stopped_here = |id: &InstanceId| {
+            let is_owned = machine.disk.table.ownership(id, boot).is_some_and(|known| known.location == Location::Here);
+            is_owned && !machine.departed.contains_key(id) && !machine.running.contains_key(id)
+        };
+        let is_refused = users.iter().any(|user| !is_stopped_here(&user.instance));
+        let change = if is_refused { GuestChange::TwinRefused } else { GuestChange::TwinStarted };
+        self.note(FactKind::Changed { instance: original, host: host.clone(), change });
     }
 
     /// Starts what autostart and libvirt-guests start at boot.
@@ -141,7 +180,14 @@ impl World {
         plan: &StartPlan,
         token: Option<Token>,
     ) {
-        let Some(domain) = self.define_planned(host, domain, plan) else { return };
+        // The guest may have run since this order first defined it. What this host has of it is then the newest.
+        let orders = self.hosts.get_mut(host).map(|machine| &mut machine.disk.orders);
+        let is_repeated =
+            orders.zip(token).is_some_and(|(orders, token)| orders.insert(domain.instance, token) == Some(token));
+        let repeated = StartPlan { keeps_definition: true, restores: Vec::new(), ..plan.clone() };
+        let Some(domain) = self.define_planned(host, domain, if is_repeated { &repeated } else { plan }) else {
+            return;
+        };
         if domain.details.files.iter().any(|file| file.kind == StateKind::Disk && !file.path.starts_with(SHARED_MOUNT))
         {
             self.changed(host, domain.instance, GuestChange::StartedOnLocalDisk);
