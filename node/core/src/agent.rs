@@ -13,6 +13,7 @@
 
 mod connection;
 mod custody;
+mod disks;
 mod inventory;
 mod journal;
 mod limits;
@@ -29,8 +30,9 @@ use std::time::Duration;
 
 use quorumfence_drivers::order::GuestControl;
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, ControllerId, Doubt, HostId, Input, InstanceId, InstanceState, Location, LogIndex,
-    Millis, Outcome, Output, Ownership, Refusal, Refused, RequestResult, StopKind, SystemUuid, Token,
+    AgentReport, Answer, BootId, ControllerId, DiskQuestion, DiskWriter, Doubt, HostId, Input, InstanceId,
+    InstanceState, Location, LogIndex, Millis, Outcome, Output, Ownership, Refusal, Refused, RequestResult, StopKind,
+    SystemUuid, Token,
 };
 use quorumfence_raft::{Clock, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
@@ -138,6 +140,7 @@ impl<E: AgentEnvironment> Agent<E> {
         let now = setup.clock.now();
         let shared = Arc::new(Shared {
             guests: Guests::new(setup.hypervisor.guard_table().as_of),
+            disks: disks::Disks::new(now),
             starts: Mutex::default(),
             results: Mutex::default(),
             host: setup.host,
@@ -218,6 +221,12 @@ impl<E: AgentEnvironment> Agent<E> {
     pub async fn ownership(&self, instance: InstanceId) -> Option<Ownership> {
         let record = orders::guest_record(&self.shared, instance).await?;
         Some(if record.boot == self.shared.boot { record.ownership } else { record.ownership.after_reboot() })
+    }
+
+    /// Asks a quorum who else may write the disks of a guest that is about to start. Returns `None` if no controller can
+    /// be asked. The caller MUST set a deadline.
+    pub async fn disk_writer(&self, question: DiskQuestion) -> Option<Option<DiskWriter>> {
+        disks::ask(&self.shared, question).await
     }
 
     /// Returns whether the start guard's table has a guest as a server of Nova that may have been evacuated.
@@ -309,6 +318,7 @@ struct Shared<E: AgentEnvironment> {
     outbound: Mutex<BTreeMap<ControllerId, ConnectionHandle>>,
     activity: Mutex<Activity>,
     guests: Guests,
+    disks: disks::Disks,
     monitors: Monitors,
     findings: Mutex<monitors::Findings>,
     starts: Mutex<BTreeMap<InstanceId, StartRecord>>,

@@ -14,6 +14,7 @@ mod backlog;
 mod blocked;
 mod ceph_checks;
 mod counters;
+mod disk_guard;
 mod dry_run;
 mod executor;
 mod failure_detector;
@@ -96,9 +97,11 @@ impl<E: Environment> Controller<E> {
         let Setup { replica, devices, probes, clock, boot, nova } = setup;
         let (uploads, waiting_uploads) = mpsc::channel(state_copies::QUEUE_MAX);
         let (renewals, waiting_renewals) = mpsc::channel(renewals::QUEUE_MAX);
+        let (guard_jobs, waiting_guard_jobs) = mpsc::channel(disk_guard::QUEUE_MAX);
         let shared = Arc::new(Shared {
             uploads,
             renewals,
+            guard_jobs,
             replica,
             devices,
             probes,
@@ -133,6 +136,9 @@ impl<E: Environment> Controller<E> {
             ),
             E::Runtime::spawn(shared.stop.clone().guard("ceph_checks", ceph_checks::run(Arc::clone(&shared)))),
             E::Runtime::spawn(shared.stop.clone().guard("quorum_tests", quorum_tests::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(
+                shared.stop.clone().guard("disk_guard", disk_guard::run(Arc::clone(&shared), waiting_guard_jobs)),
+            ),
         ];
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
@@ -323,6 +329,7 @@ pub struct Shared<E: Environment> {
     /// The state copies that agents have sent.
     uploads: mpsc::Sender<state_copies::Upload>,
     renewals: mpsc::Sender<renewals::Renewal>,
+    guard_jobs: mpsc::Sender<(HostId, disk_guard::Job)>,
     local: Mutex<LocalState>,
     /// The sequence number of the last logged event.
     followed: Mutex<u64>,

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, Custody, HostId, LeaseAnswer, LogIndex, Millis, Order, PeerReading, StateUpload,
-    StopKind,
+    AgentReport, Answer, BootId, Custody, DiskList, DiskOrders, DiskQuestion, DiskWriter, HostId, LeaseAnswer,
+    LogIndex, Millis, Order, PeerReading, StateUpload, StopKind,
 };
 use quorumfence_raft::Peer;
 
@@ -23,6 +24,12 @@ pub enum AgentMessage {
     State(Arc<StateUpload>),
     /// Asks for the lease of the host's watchdog, at this time on its feeder's clock.
     Renew(Millis),
+    /// Asks who else may write some disks. The answer has the same number.
+    DiskQuestion(u64, DiskQuestion),
+    /// Asks for the list of all protected guests' disks.
+    ListDisks,
+    /// Its leftovers and snapshot records: sent to one controller, until the log has them.
+    Definitions(DefinitionReport),
 }
 
 /// One heartbeat.
@@ -59,6 +66,13 @@ pub enum ControllerMessage {
     Order(Order),
     /// The answer to [`AgentMessage::Renew`], which a quorum has confirmed.
     Lease(LeaseAnswer),
+    /// The answer to the [`AgentMessage::DiskQuestion`] of this number, which a quorum has confirmed.
+    DiskAnswer(u64, Option<DiskWriter>),
+    /// The answer to [`AgentMessage::ListDisks`].
+    DiskList(Arc<DiskList>),
+    /// Follows the acknowledgement after which the orders differ from the last ones on this stream. Until the first
+    /// arrive, they are the default.
+    DiskOrders(Arc<DiskOrders>),
 }
 
 /// The controller membership.

@@ -9,7 +9,7 @@ use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_drivers::order::Hypervisor;
-use quorumfence_machine::{Custody, CustodyMode, Input, LogIndex, Millis};
+use quorumfence_machine::{Custody, CustodyMode, DiskOrders, Input, LogIndex, Millis};
 use quorumfence_raft::{Clock, Failpoint, Peer, Runtime};
 use tokio::sync::mpsc;
 
@@ -131,6 +131,10 @@ struct Connection<'a, E: AgentEnvironment> {
     acknowledged: Option<Millis>,
     /// The last custody that this controller sent.
     custody: Option<Arc<Custody>>,
+    /// Its last orders about disks. They are not known before its second acknowledgement, because they follow the first.
+    disk_orders: Option<Arc<DiskOrders>>,
+    /// The last entry that it had applied at its last acknowledgement.
+    applied: Option<LogIndex>,
 }
 
 impl<E: AgentEnvironment> Drop for Connection<'_, E> {
@@ -166,6 +170,8 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
             begun: now,
             acknowledged,
             custody: None,
+            disk_orders: None,
+            applied: None,
         }
     }
 
@@ -276,8 +282,17 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
                     // If the queue is full, the next acknowledgement asks again.
                     drop(self.messages.try_send(AgentMessage::Peers(readings)));
                 }
+                if self.applied.replace(ack.applied).is_some() {
+                    self.shared.disks.take_orders(ack.applied, from, self.disk_orders.get_or_insert_default());
+                }
                 self.take_custody(ack);
             }
+            ControllerMessage::DiskOrders(orders) => {
+                self.shared.disks.take_orders(self.applied.unwrap_or_default(), from, &orders);
+                self.disk_orders = Some(orders);
+            }
+            ControllerMessage::DiskList(list) => self.shared.disks.take_list(list),
+            ControllerMessage::DiskAnswer(number, writer) => self.shared.disks.take_answer(number, writer),
             ControllerMessage::Lease(answer) => self.shared.lease_answered(answer),
             ControllerMessage::Order(order) => {
                 tracing::info!(host = %self.shared.host, %from, instance = %order.instance, token = %order.token, "order received");

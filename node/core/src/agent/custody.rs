@@ -28,6 +28,9 @@ pub(crate) struct Guests {
     pub(crate) stores_changed: Notify,
     /// The next report is sent even if it is unchanged: the log may take more of it now.
     pub(crate) must_report: AtomicBool,
+    has_custody: AtomicBool,
+    /// An inventory was not reported for lack of a custody.
+    is_waiting: AtomicBool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +51,8 @@ impl Guests {
             relist: Notify::new(),
             stores_changed: Notify::new(),
             must_report: AtomicBool::new(false),
+            has_custody: AtomicBool::new(false),
+            is_waiting: AtomicBool::new(false),
         }
     }
 
@@ -65,11 +70,19 @@ impl Guests {
             let before = Custody { start_questions: custody.start_questions.clone(), ..Custody::clone(&known.1) };
             let has_changed = before != **custody && (has_work(&known.1) || has_work(custody));
             *known = (as_of, Arc::clone(custody));
+            self.has_custody.store(true, Ordering::SeqCst);
             has_changed
         });
-        if has_changed {
+        if has_changed || self.is_waiting.swap(false, Ordering::SeqCst) {
             self.report_again();
         }
+    }
+
+    /// Returns whether no controller has sent a custody yet. The first one then brings a new inventory.
+    pub(crate) fn awaits_custody(&self) -> bool {
+        let awaits = !self.has_custody.load(Ordering::SeqCst);
+        self.is_waiting.store(awaits, Ordering::SeqCst);
+        awaits
     }
 
     pub(crate) fn has_process(&self, id: InstanceId) -> bool {

@@ -12,7 +12,7 @@ use quorumfence_machine::{
 };
 use quorumfence_raft::{Clock, Failpoint, Runtime};
 
-use super::{Shared, custody, limits, monitors, requests};
+use super::{Shared, custody, disks, limits, monitors, requests};
 use crate::environment::AgentEnvironment;
 
 /// Timeout for listing the instances.
@@ -54,6 +54,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
         () = reading => {}
         () = custody::run(&shared).boxed() => {}
         () = requests::run(&shared).boxed() => {}
+        () = disks::run(&shared).boxed() => {}
     }
 }
 
@@ -63,10 +64,8 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
 async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) {
     let as_of = LogIndex(shared.known_index.load(Ordering::SeqCst));
     E::pass(Failpoint::AgentBeforeInventory).await;
-    // Taken before the list, which then shows what they did. Successes leave the log at once, so they go first.
-    let mut results: Vec<RequestResult> = shared.results().values().cloned().collect();
-    results.sort_by_key(|result| (!result.failure.is_empty(), std::cmp::Reverse(result.token)));
-    results.truncate(RESULTS_MAX);
+    // Taken before the list, which then shows what they did.
+    let results = results_to_report(shared);
     let began = shared.clock.now();
     let listed = E::Runtime::timeout(DEADLINE + GRACE, shared.hypervisor.inventory(DEADLINE)).await;
     let listed = listed.unwrap_or(Outcome::Unknown(Doubt::Timeout));
@@ -96,7 +95,12 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     let digests =
         last.iter().flat_map(|last| &last.instances).filter_map(|row| Some((row.id, row.details.as_ref()?.digest)));
     monitors::state_copies::listed(shared, &mut domains).await;
-    limits::fit(&mut domains, &shared.guests.custody(), &digests.collect());
+    let is_past_a_limit = limits::fit(&mut domains, &shared.guests.custody(), &digests.collect());
+    if is_past_a_limit && shared.guests.awaits_custody() {
+        // Only the log knows which guests were protected first.
+        return;
+    }
+    shared.disks.changed.notify_one();
     shared.guests.listed(&domains, shared.hypervisor.guard_table().enforced);
     monitors::guests::listed(shared, &mut domains);
     let mut details = host_details(shared, &domains, results);
@@ -131,6 +135,14 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     });
 }
 
+/// Successes leave the log at once, so they go first.
+fn results_to_report<E: AgentEnvironment>(shared: &Shared<E>) -> Vec<RequestResult> {
+    let mut results: Vec<RequestResult> = shared.results().values().cloned().collect();
+    results.sort_by_key(|result| (!result.failure.is_empty(), std::cmp::Reverse(result.token)));
+    results.truncate(RESULTS_MAX);
+    results
+}
+
 fn host_details<E: AgentEnvironment>(
     shared: &Shared<E>,
     domains: &[Domain],
@@ -147,7 +159,8 @@ fn host_details<E: AgentEnvironment>(
 }
 
 fn row(mut domain: Domain) -> InstanceReport {
-    *domain.details.notes.has_libvirt_autostart = domain.autostart && !domain.ha_enabled;
+    let starts_at_boot = domain.autostart || *domain.details.notes.has_libvirt_autostart;
+    *domain.details.notes.has_libvirt_autostart = starts_at_boot && !domain.ha_enabled;
     InstanceReport {
         id: domain.instance,
         name: domain.name,

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use quorumfence_drivers::order::Domain;
-use quorumfence_machine::{Custody, InstanceId};
+use quorumfence_machine::{Custody, InstanceId, Location, Ownership};
 use quorumfence_proto::CONTROL_MESSAGE_BYTES_MAX;
 
 /// Most protected guests on one host.
@@ -23,10 +23,11 @@ const ITEM_BYTES: usize = 16;
 
 /// Refuses protection to the guests that are past a limit, and leaves out the definitions for which there is no room.
 ///
-/// `reported` has the digests of the last report.
-pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap<InstanceId, u64>) {
+/// `reported` has the digests of the last report. Returns whether it has refused a guest.
+pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap<InstanceId, u64>) -> bool {
+    let tagged = domains.iter().filter(|domain| domain.ha_enabled).count();
     // A newcomer is refused, and never takes the place of a guest that is protected already.
-    let is_protected = |id| custody.guests.get(&id).is_some_and(|known| known.protected && !known.stale);
+    let is_protected = |id| custody.guests.get(&id).is_some_and(|known| known.protected && !is_elsewhere(known));
     domains.sort_by_key(|domain| {
         (!is_protected(domain.instance), !domain.ha_enabled, !domain.state.is_here(), domain.instance)
     });
@@ -56,6 +57,11 @@ pub(crate) fn fit(domains: &mut [Domain], custody: &Custody, reported: &BTreeMap
         }
         bytes += domain.definition.len();
     }
+    protected < tagged
+}
+
+fn is_elsewhere(known: &Ownership) -> bool {
+    matches!(known.location, Location::Elsewhere(_))
 }
 
 fn refuse(domain: &mut Domain, why: String) {
@@ -89,7 +95,7 @@ fn size(domain: &Domain) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::{GuestDetails, InstanceState, Location, Ownership};
+    use quorumfence_machine::{GuestDetails, InstanceState};
 
     use super::*;
 

@@ -165,14 +165,21 @@ async fn attempt<'a, E: AgentEnvironment>(
         return Some(RETRY_UNANSWERED);
     }
     let deadline = DEADLINE + Duration::from(plan.migration.timeout);
+    let operation = with_snapshots(shared, operation);
     *outgoing = Some(((instance, token), execute(shared, instance, token, operation, deadline, false).boxed()));
     None
+}
+
+/// Has a guest's snapshot records follow a move, if its segment opts in.
+fn with_snapshots<E: AgentEnvironment>(shared: &Shared<E>, operation: Operation) -> Operation {
+    if shared.disks.moves_snapshots() { Operation::WithSnapshots(Box::new(operation)) } else { operation }
 }
 
 /// Lets go of a stopped guest that the start guard refuses, once the log has the state that it ended with.
 async fn release<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId, token: Token) -> Option<Millis> {
     // It must be seen stopped first: only then can its state no longer change.
-    let failure = match shared.hypervisor.operate(instance, Operation::Release, DEADLINE).await {
+    let failure = match shared.hypervisor.operate(instance, with_snapshots(shared, Operation::Release), DEADLINE).await
+    {
         Outcome::Observed(()) => match monitors::state_copies::is_copied(shared, instance).await {
             Ok(true) => String::new(),
             Ok(false) => return Some(RETRY_UNANSWERED),

@@ -4,16 +4,17 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, Custody, HostId, InstanceId, LogIndex, Millis, PeerReading, RECONNECT_TIME, State,
-    inventory, late_after,
+    AgentReport, Answer, BootId, Custody, DiskOrders, HostId, InstanceId, LogIndex, Millis, PeerReading,
+    QUESTION_DISKS_MAX, RECONNECT_TIME, State, inventory, late_after,
 };
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
 
+use super::disk_guard::Job;
 use super::local_state::{Disconnect, OrderKey, OutboundMessage, share_definitions};
 use super::renewals::Renewal;
 use super::{Backlog, Shared};
@@ -42,6 +43,8 @@ pub struct AgentSession<E: Environment> {
     plans_made: u64,
     /// The hash of the custody that it was sent last.
     custody_hash: Option<u64>,
+    /// The hash of the orders about disks that it was sent last.
+    disk_orders_hash: u64,
 }
 
 impl<E: Environment> Drop for AgentSession<E> {
@@ -90,6 +93,7 @@ impl<E: Environment> AgentSession<E> {
             custody_at: None,
             plans_made: 0,
             custody_hash: None,
+            disk_orders_hash: hash_of(&DiskOrders::default()),
         }
     }
 
@@ -101,6 +105,7 @@ impl<E: Environment> AgentSession<E> {
             match self.outbound.recv().await? {
                 OutboundMessage::Order(order) => return Some(ControllerMessage::Order(*order)),
                 OutboundMessage::Lease(answer) => return Some(ControllerMessage::Lease(*answer)),
+                OutboundMessage::Other(message) => return Some(*message),
                 OutboundMessage::RepeatAck => {
                     if let Some(ack) = self.repeat_ack() {
                         return Some(ControllerMessage::Ack(ack));
@@ -123,8 +128,25 @@ impl<E: Environment> AgentSession<E> {
             }
             // If the queue is full, the agent sends it again.
             AgentMessage::State(upload) => drop(self.shared.uploads.try_send((self.host.clone(), upload))),
+            AgentMessage::DiskQuestion(number, question) if question.disks.len() <= QUESTION_DISKS_MAX => {
+                self.queue(Job::Question(number, question));
+            }
+            AgentMessage::DiskQuestion(..) => tracing::warn!(host = %self.host, "a question names too many disks"),
+            AgentMessage::Definitions(report) => self.queue(Job::Report(self.last?.boot, report)),
+            AgentMessage::ListDisks => {
+                let list = self.shared.replica.read(|state| {
+                    let index = &mut self.shared.local().disks;
+                    index.update(state);
+                    index.list_for(state, &self.host)
+                });
+                return Some(ControllerMessage::DiskList(Arc::new(list)));
+            }
         }
         None
+    }
+
+    fn queue(&self, job: Job) {
+        drop(self.shared.guard_jobs.try_send((self.host.clone(), job)));
     }
 
     /// Ends the session because the agent closed the connection.
@@ -230,14 +252,36 @@ impl<E: Environment> AgentSession<E> {
         self.plans_made = plans_made;
         let plans = Arc::clone(&self.shared.local().plans);
         let now = self.shared.clock.now();
-        let (custody, as_of) = self.shared.replica.read(|state| {
+        let (custody, as_of, disk_orders) = self.shared.replica.read(|state| {
+            let disk_orders = {
+                let index = &mut self.shared.local().disks;
+                index.update(state);
+                state.disk_orders(&self.host, &self.listed, index)
+            };
             let (storage, as_of) = self.shared.local().segment_storage.of_host(state, &self.host, applied, now);
             let start_questions = state.start_questions(&self.host, plans.questions_for(&self.host));
-            (Custody { storage, start_questions, ..state.custody(&self.host, boot, &self.listed) }, as_of)
+            (Custody { storage, start_questions, ..state.custody(&self.host, boot, &self.listed) }, as_of, disk_orders)
         });
         self.custody_at = Some(as_of);
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&custody);
+        self.send_if_changed(disk_orders);
+        let hash = hash_of(&custody);
         (self.custody_hash.replace(hash) != Some(hash)).then(|| Arc::new(custody))
+    }
+
+    fn send_if_changed(&mut self, orders: DiskOrders) {
+        let hash = hash_of(&orders);
+        if hash == self.disk_orders_hash {
+            return;
+        }
+        let message = OutboundMessage::Other(Box::new(ControllerMessage::DiskOrders(Arc::new(orders))));
+        let local = self.shared.local();
+        let session = local.sessions.get(&self.host).filter(|session| session.session_id == self.session_id);
+        if session.is_some_and(|session| session.outbound.try_send(message).is_ok()) {
+            self.disk_orders_hash = hash;
+        } else {
+            // The next heartbeat tries again.
+            self.custody_at = None;
+        }
     }
 
     /// Checks whether most hosts were late, before a late host's heartbeat is recorded.
@@ -264,6 +308,9 @@ impl<E: Environment> AgentSession<E> {
             let known = state.host(&self.host).and_then(|host| host.agent.as_ref()).and_then(|facts| facts.system_uuid);
             if let Cow::Owned(reduced) = state.with_server_list(&self.host, &report) {
                 report = Arc::new(reduced);
+            }
+            if let Some(completed) = state.with_stored_records(&report) {
+                report = Arc::new(completed);
             }
             share_definitions(state, &self.host, &mut report);
             let listed = inventory::listed_in(state, &self.host, report.boot);
@@ -299,6 +346,10 @@ impl<E: Environment> AgentSession<E> {
         let taken = waits.is_some_and(|waits| waits.try_send(answer).is_ok());
         tracing::debug!(host = %self.host, %instance, %token, taken, "an agent answered an order");
     }
+}
+
+fn hash_of(value: &impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 fn facts(state: &State, host: &HostId, boot: BootId, sequence: u64) -> AckInputs {

@@ -8,13 +8,13 @@ use super::observation::LevelChecks;
 use super::probes::bmc::Pace;
 use super::segment_storage::SegmentStorageCache;
 use quorumfence_machine::{
-    Agenda, AgentReport, Answer, CephAccess, Event, GuestEvent, HostEvent, HostId, InstanceId, LeaseAnswer, LogIndex,
-    Millis, Order, Outcome, State, Token, View, Watchlist, inventory,
+    Agenda, AgentReport, Answer, CephAccess, DiskIndex, Event, GuestEvent, HostEvent, HostId, InstanceId, LeaseAnswer,
+    LogIndex, Millis, Order, Outcome, State, Token, View, Watchlist, inventory,
 };
 use tokio::sync::mpsc;
 
 use super::{Backlog, LocalCounters, Readiness};
-use crate::message::Controllers;
+use crate::message::{ControllerMessage, Controllers};
 
 /// Shortest interval between checks for a local network outage when late hosts return. A check judges all that are late.
 const OUTAGE_CHECK_INTERVAL: Millis = Millis(100);
@@ -64,6 +64,7 @@ pub struct LocalState {
     /// The hosts whose last heartbeat said that their agent keeps dying.
     pub(crate) crash_looping: BTreeSet<HostId>,
     pub(crate) segment_storage: SegmentStorageCache,
+    pub(crate) disks: DiskIndex,
     /// The last plans, which say which guests each host is asked about, and how many came before them.
     pub(crate) plans: Arc<quorumfence_machine::protection::LossPlans>,
     pub(crate) plans_made: u64,
@@ -115,6 +116,8 @@ pub(crate) enum OutboundMessage {
     Lease(Box<LeaseAnswer>),
     /// Repeat the last acknowledgement with current values, without waiting for the next heartbeat.
     RepeatAck,
+    /// Send this as it is.
+    Other(Box<ControllerMessage>),
 }
 
 /// A report that matched the replicated state.
