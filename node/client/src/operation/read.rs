@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use futures_util::{FutureExt, TryStreamExt};
+use quorumfence_machine::definitions::{DefinitionOptions, SegmentDefinitions};
 use quorumfence_machine::{Cluster, Host, HostId, LocationPolicy, Rejected, Segment, SegmentId, Version};
 use quorumfence_proto::pb::explain_request::Subject;
 use quorumfence_proto::pb::foresee_request::Wish;
+use quorumfence_proto::pb::guests_client::GuestsClient;
 use quorumfence_proto::{convert, pb};
 use tonic::{Response, Status, Streaming};
 
@@ -61,6 +63,14 @@ pub async fn segments(client: &mut Client, local: bool) -> Result<Vec<Segment>, 
 pub async fn segment(client: &mut Client, id: &SegmentId) -> Result<Segment, Failure> {
     let found = segments(client, false).await?.into_iter().find(|segment| segment.id == *id);
     found.ok_or_else(|| Rejected::UnknownSegment(id.clone()).into())
+}
+
+/// Returns a segment's options for leftovers and snapshot records. A controller of release 0.4.0 has none.
+pub async fn definition_options(client: &mut Client, id: &SegmentId) -> Result<DefinitionOptions, Failure> {
+    let send = async |connection, request| GuestsClient::new(connection).definition_options(request).await;
+    let rows = stream_of_service(client, pb::DefinitionOptionsRequest { local: false }, send).await?;
+    let row = rows.into_iter().flatten().find(|row| row.segment == id.as_str());
+    Ok(row.map(from_proto::<_, SegmentDefinitions>).transpose()?.map(|row| row.options).unwrap_or_default())
 }
 
 /// Returns every location.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorumfence_machine::definitions::{DefinitionOptions, DefinitionPatch};
 use quorumfence_machine::{
     Added, Change, FencingOptions, HostId, Inheritable, Placement, PolicyChange, PolicyField, RecoveryMethod, Rejected,
     Reserve, Rules, STORAGE_SILENCE, Segment, SegmentId, SegmentPatch, ServiceStep, Settings, Version,
@@ -150,13 +151,16 @@ pub enum SegmentOperation {
     Create(SegmentValues),
     Set(SegmentValues),
     Delete,
+    /// Like `Set`, and also changes what its agents may do with leftovers and snapshot records.
+    SetWithDefinitions(SegmentValues, DefinitionPatch),
 }
 
 impl SegmentOperation {
     pub async fn run(self, context: &mut Context, id: &SegmentId) -> Result<Outcome, Failure> {
         match self {
             Self::Create(values) => create(context, id, values).await,
-            Self::Set(values) => set(context, id, values).await,
+            Self::Set(values) => set(context, id, values, DefinitionPatch::default()).await,
+            Self::SetWithDefinitions(values, definitions) => set(context, id, values, definitions).await,
             Self::Delete => {
                 context.confirm(id, &format!("Segment {id} and its policy are forgotten."))?;
                 context.commit(Change::SegmentDelete { segment: id.clone() }).await?;
@@ -221,7 +225,23 @@ fn risks(before: &Segment, after: &Segment) -> String {
     if new.is_empty() { String::new() } else { format!(". {}", new.join(" ").trim_end_matches('.')) }
 }
 
-async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -> Result<Outcome, Failure> {
+/// Returns the entry for a patch, unless it is empty or only repeats that options are off which the cluster lacks.
+async fn definitions_change(
+    client: &mut Client,
+    id: &SegmentId,
+    patch: DefinitionPatch,
+) -> Result<Option<Change>, Failure> {
+    let is_needed = patch.opts_in()
+        || (patch != DefinitionPatch::default() && read::cluster(client).await?.version >= Version::GUARDS_DISKS);
+    Ok(is_needed.then(|| Change::Policy(PolicyChange::Definitions { segment: id.clone(), patch })))
+}
+
+async fn set(
+    context: &mut Context,
+    id: &SegmentId,
+    mut values: SegmentValues,
+    definitions: DefinitionPatch,
+) -> Result<Outcome, Failure> {
     if context.has_committed_all().await? {
         // Any change gets the first answer now. This one would also be harmless if that has just been forgotten.
         context.reason.clear();
@@ -231,9 +251,11 @@ async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -
     if version_of(&values.policy) > Version::PROTECTS_HOSTS {
         drop_newer_defaults(&mut values, read::cluster(&mut context.client).await?.version);
     }
+    let last = definitions_change(&mut context.client, id, definitions).await?;
+    let changes_to = |result: &Segment| Vec::from_iter(values.clone().changes(result).into_iter().chain(last.clone()));
     // A repeated request is refused as such, whatever has become of the segment since.
     if matches!(context.ids, RequestIds::Once(_)) {
-        match &values.clone().changes(&Segment { id: id.clone(), ..Segment::default() })[..] {
+        match &changes_to(&Segment { id: id.clone(), ..Segment::default() })[..] {
             [only] => context.identify(only),
             several => context.identity = Some(canonical_text("segment set", &several).into()),
         }
@@ -241,7 +263,7 @@ async fn set(context: &mut Context, id: &SegmentId, mut values: SegmentValues) -
     }
     let known = read::segment(&mut context.client, id).await?;
     let result = values.checked(context, known.clone()).await?;
-    let mut changes = values.clone().changes(&result);
+    let mut changes = changes_to(&result);
     for change in &changes {
         require_version(&mut context.client, change).await?;
     }
@@ -304,6 +326,12 @@ async fn describe(client: &Client, change: &Change, result: &Segment) -> String 
             format!("segment {id} has {now}; 'quorumfence doctor' shows where its guests could run")
         }
         Change::SegmentRecovery { .. } => format!("segment {id} recovers by method {method}, with {rules}"),
+        Change::Policy(PolicyChange::Definitions { patch, .. }) if patch.set_aside == Some(true) => {
+            format!("segment {id} sets leftovers aside: {}", DefinitionOptions::SET_ASIDE_RISK.trim_end_matches('.'))
+        }
+        Change::Policy(PolicyChange::Definitions { .. }) => {
+            format!("segment {id} changed; 'quorumfence segment recovery {id}' shows which of its options are on")
+        }
         Change::HostService { host, step: ServiceStep::Reserve } => format!("host {host} is reserved"),
         Change::HostService { host, .. } => format!("host {host} is not reserved"),
         Change::Policy(PolicyChange::Segment { patch, .. }) if has_guest_checks(patch) => {

@@ -27,6 +27,8 @@ pub struct GuestView {
     pub instance: InstanceView,
     /// Null if it is not protected, if it is a server that its user has stopped, and below cluster version 7.
     pub desired: Option<DesiredStateView>,
+    /// The other hosts on which libvirt lists it as shut off, with the disks that it uses now or used before.
+    pub leftovers_on: Vec<String>,
 }
 
 /// What a protected guest should do.
@@ -88,8 +90,11 @@ impl GuestView {
         let send = async |connection, request| GuestsClient::new(connection).desired_states(request).await;
         let rows = read::stream_of_service(client, request, send).await?;
         let mut reports = BTreeMap::from_iter(rows.into_iter().flatten().map(|row| (row.instance.clone(), row)));
-        let view =
-            |instance: InstanceView| Self { desired: reports.remove(&instance.id.0[..]).map(Into::into), instance };
+        let view = |instance: InstanceView| {
+            let report = reports.remove(&instance.id.0[..]);
+            let leftovers_on = report.as_ref().map(|report| report.leftovers_on.clone()).unwrap_or_default();
+            Self { desired: report.map(Into::into), leftovers_on, instance }
+        };
         Ok(instances.into_iter().map(view).collect())
     }
 
@@ -109,8 +114,14 @@ impl GuestView {
             let after_state = lines.iter().position(|(name, _)| *name == "state").map_or(0, |line| line + 1);
             lines.splice(after_state..after_state, own);
         }
+        lines.extend(describe_leftovers(&self.leftovers_on).map(|hosts| ("also defined on", hosts)));
         facts(&lines)
     }
+}
+
+/// Names the hosts that have a leftover definition of a guest.
+pub fn describe_leftovers(hosts: &[String]) -> Option<String> {
+    (!hosts.is_empty()).then(|| format!("{} (leftover; do not delete its storage there)", hosts.join(", ")))
 }
 
 impl Printed for GuestView {

@@ -210,24 +210,32 @@ impl IncidentView {
         if names.is_empty() { "-".into() } else { named(&names) }
     }
 
+    /// Says how old the records were from which guests were recovered on other hosts.
+    pub fn age_of_records(&self) -> Option<String> {
+        let has_moved = |guest: &AffectedGuestView| guest.host.as_ref().is_some_and(|host| *host != self.host);
+        let age = age(Some(self.proven_after_ms.filter(|_| self.guests.iter().any(has_moved))?));
+        Some(format!("up to {age} old at the fence; they lack any change of disks after {}", self.began))
+    }
+
     /// Returns what `incident show` prints.
     pub fn text(&self) -> String {
         let outages = String::from_iter(self.outages.iter().map(OutageView::text));
-        let times = facts(&[
+        let mut times = vec![
             ("began", self.began.clone()),
             ("found after", age(Some(self.lost_after_ms))),
             ("fence decided after", age(self.decided_after_ms)),
             ("proven off after", age(self.proven_after_ms)),
             ("recovered after", age(self.recovered_after_ms)),
             ("ended", dash(self.ended.as_ref())),
-        ]);
+        ];
+        times.extend(self.age_of_records().map(|age| ("guests' records", age)));
         let guests = self.guests.iter().map(AffectedGuestView::row).collect();
         let events =
             self.events.iter().map(|event| vec![age(Some(event.after_ms)), event.by.clone(), event.message.clone()]);
         [
             format!("Incident {}: {} ({})\n{outages}", self.number, self.summary, self.stage.text()),
             table(&["GUEST", "PROTECTION", "OUTCOME", "DOWNTIME"], guests, "No guest was running there."),
-            times,
+            facts(&times),
             table(&["AFTER", "BY", "EVENT"], events.collect(), "Its events are now only in the audit trail."),
         ]
         .join("\n")

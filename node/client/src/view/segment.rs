@@ -9,6 +9,9 @@ use utoipa::ToSchema;
 use super::super::output::Printed;
 use super::host::threshold;
 use super::{dash, switch};
+use crate::Failure;
+use crate::client::Client;
+use crate::operation::read;
 use crate::output::columns::{Column, Listed};
 
 /// The values that a segment can inherit, by the names of their options.
@@ -141,7 +144,7 @@ pub struct RecoveryRulesView {
     #[schema(value_type = String)]
     pub segment: SegmentId,
     pub method: &'static str,
-    /// Empty where the instances are not Nova's.
+    /// Nova's rules. A libvirt segment has `set_aside` and `move_snapshots` here, while they are on.
     pub rules: BTreeMap<&'static str, String>,
 }
 
@@ -153,5 +156,16 @@ impl From<Segment> for RecoveryRulesView {
     fn from(segment: Segment) -> Self {
         let rules: BTreeMap<_, _> = segment.rules.named().into_iter().filter(|_| segment.platform.is_nova()).collect();
         Self { segment: segment.id, method: segment.method.name(), rules }
+    }
+}
+
+impl RecoveryRulesView {
+    /// Describes a segment, with its options for leftovers and snapshot records.
+    pub async fn read(client: &mut Client, segment: Segment) -> Result<Self, Failure> {
+        let options = read::definition_options(client, &segment.id).await?;
+        let mut view = Self::from(segment);
+        let switches = [("set_aside", options.set_aside), ("move_snapshots", options.move_snapshots)];
+        view.rules.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| (name, "true".into())));
+        Ok(view)
     }
 }

@@ -30,6 +30,9 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
         AgentMessage::Report(report) => FromAgent::Report(Arc::unwrap_or_clone(report).into()),
         AgentMessage::State(upload) => FromAgent::State(Arc::unwrap_or_clone(upload).into()),
         AgentMessage::Renew(asked) => FromAgent::RenewMs(asked.0),
+        AgentMessage::DiskQuestion(number, question) => FromAgent::DiskQuestion((number, question).into()),
+        AgentMessage::ListDisks => FromAgent::ListDisks(pb::Unit {}),
+        AgentMessage::Definitions(report) => FromAgent::Definitions(report.into()),
         AgentMessage::Answer(answer) => FromAgent::Answer(answer.into()),
         AgentMessage::Peers(readings) => {
             FromAgent::Peers(pb::PeerReadings { readings: readings.into_iter().map(Into::into).collect() })
@@ -56,6 +59,11 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
         Some(FromAgent::Report(report)) => Some(AgentMessage::Report(Arc::new(report.try_into()?))),
         Some(FromAgent::State(upload)) => Some(AgentMessage::State(Arc::new(upload.try_into()?))),
         Some(FromAgent::RenewMs(asked)) => Some(AgentMessage::Renew(Millis(asked))),
+        Some(FromAgent::DiskQuestion(question)) => {
+            Some(AgentMessage::DiskQuestion(question.number, question.try_into()?))
+        }
+        Some(FromAgent::ListDisks(pb::Unit {})) => Some(AgentMessage::ListDisks),
+        Some(FromAgent::Definitions(report)) => Some(AgentMessage::Definitions(report.try_into()?)),
         Some(FromAgent::Answer(answer)) => Some(AgentMessage::Answer(answer.try_into()?)),
         Some(FromAgent::Peers(peers)) => Some(AgentMessage::Peers(convert::list(peers.readings, "peers.readings")?)),
         None => None,
@@ -80,6 +88,11 @@ pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
             watch: ack.watch.into_iter().map(Into::into).collect(),
         }),
         ControllerMessage::Lease(answer) => FromController::Lease(answer.into()),
+        ControllerMessage::DiskAnswer(number, writer) => {
+            FromController::DiskAnswer(pb::DiskAnswer { number, writer: writer.map(Into::into) })
+        }
+        ControllerMessage::DiskList(list) => FromController::DiskList(Arc::unwrap_or_clone(list).into()),
+        ControllerMessage::DiskOrders(orders) => FromController::DiskOrders(Arc::unwrap_or_clone(orders).into()),
         ControllerMessage::Order(order) => FromController::Order(order.into()),
     };
     pb::ControllerMessage { kind: Some(kind) }
@@ -109,6 +122,11 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
             }))
         }
         Some(FromController::Lease(answer)) => Some(ControllerMessage::Lease(answer.try_into()?)),
+        Some(FromController::DiskAnswer(answer)) => {
+            Some(ControllerMessage::DiskAnswer(answer.number, convert::optional(answer.writer, "writer")?))
+        }
+        Some(FromController::DiskList(list)) => Some(ControllerMessage::DiskList(Arc::new(list.try_into()?))),
+        Some(FromController::DiskOrders(orders)) => Some(ControllerMessage::DiskOrders(Arc::new(orders.try_into()?))),
         Some(FromController::Order(order)) => Some(ControllerMessage::Order(order.try_into()?)),
         None => None,
     })
@@ -243,6 +261,44 @@ mod tests {
         };
         let custody = Custody { feeder, ..Custody::default() };
         assert_eq!(pb::Custody::from(custody.clone()).try_into(), Ok(custody));
+    }
+
+    #[test]
+    fn questions_and_lists_of_disks_survive_the_wire() {
+        use quorumfence_machine::definitions::DefinitionReport;
+        use quorumfence_machine::{
+            DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, GuestFile, HostDisks, HostId, StateKind,
+        };
+
+        let (instance, host): (_, HostId) = (InstanceId([1; 16]), "a".parse().unwrap());
+        let disk =
+            GuestFile { kind: StateKind::Disk, path: "/s/db".into(), mount: "n:/s on /s".into(), is_remote: true };
+        let report = DefinitionReport { leftovers: [instance].into(), ..DefinitionReport::default() };
+        let question = AgentMessage::DiskQuestion(7, DiskQuestion { instance, disks: vec![disk] });
+        for message in [question, AgentMessage::ListDisks, AgentMessage::Definitions(report.clone())] {
+            assert_eq!(agent_from_wire(agent_to_wire(message.clone())), Ok(Some(message)));
+        }
+        let guests = vec![GuestDisks { instance, name: "db".into(), keys: vec![2, 3] }];
+        let list = DiskList {
+            as_of: LogIndex(4),
+            digest: 5,
+            segment: Some("rack".parse().unwrap()),
+            shared_storage: ["/s".into()].into(),
+            left_out: 6,
+            hosts: vec![Arc::new(HostDisks { host: host.clone(), guests })],
+        };
+        let orders =
+            DiskOrders { list_digest: 5, list_length: 1, set_aside: [instance].into(), moves_snapshots: true, report };
+        for message in [
+            ControllerMessage::DiskAnswer(
+                7,
+                Some(DiskWriter { instance, name: "db".into(), host, path: "/s/db".into() }),
+            ),
+            ControllerMessage::DiskList(Arc::new(list)),
+            ControllerMessage::DiskOrders(Arc::new(orders)),
+        ] {
+            assert_eq!(controller_from_wire(controller_to_wire(message.clone())), Ok(Some(message)));
+        }
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! The hypervisor of an agent's host: libvirt, or the laboratory's where the configuration says so.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::libvirt::Libvirt;
 use quorumfence_drivers::lab::remote::RemoteHypervisor;
 use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder};
-use quorumfence_machine::{GuardTable, HostDetails, InstanceId, InstanceState, Outcome};
+use quorumfence_machine::definitions::DefinitionReport;
+use quorumfence_machine::{DiskList, GuardTable, HostDetails, InstanceId, InstanceState, Outcome};
 
 /// The hypervisor that a configuration names.
 #[derive(Debug)]
@@ -83,6 +85,27 @@ impl GuestControl for HostHypervisor {
         match self {
             Self::Libvirt(libvirt) => libvirt.guard_table(),
             Self::Laboratory(laboratory) => laboratory.guard_table(),
+        }
+    }
+
+    fn disk_list_digest(&self) -> Option<u64> {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.disk_list_digest(),
+            Self::Laboratory(laboratory) => laboratory.disk_list_digest(),
+        }
+    }
+
+    async fn store_disk_list(&self, list: Arc<DiskList>) {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.store_disk_list(list).await,
+            Self::Laboratory(laboratory) => laboratory.store_disk_list(list).await,
+        }
+    }
+
+    fn definitions(&self) -> Option<DefinitionReport> {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.definitions(),
+            Self::Laboratory(laboratory) => laboratory.definitions(),
         }
     }
 

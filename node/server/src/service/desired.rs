@@ -32,6 +32,8 @@ pub(crate) fn report(protection: &Protection, id: InstanceId) -> Option<pb::Desi
     }
     let report = protection.state.describe_desired_state(id, protection.observations.clock)?;
     let now = protection.observations.wall.0;
+    let leftovers =
+        protection.state.instance(&id).into_iter().flat_map(|guest| protection.state.hosts_with_leftover(guest));
     Some(pb::DesiredStateReport {
         instance: id.0.into(),
         should_run: report.should_run,
@@ -41,5 +43,6 @@ pub(crate) fn report(protection: &Protection, id: InstanceId) -> Option<pb::Desi
         next_step: report.next_step,
         next_step_ms: report.next_step_in.map(|wait| now.saturating_add(wait.0)),
         now_ms: now,
+        leftovers_on: leftovers.map(ToString::to_string).collect(),
     })
 }

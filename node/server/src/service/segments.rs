@@ -1,5 +1,6 @@
 //! Segments and recovery policy.
 
+use futures_util::stream::{self, BoxStream};
 use quorumfence_machine::{Change, Segment};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
@@ -52,6 +53,18 @@ pub async fn list_locations<E: Environment>(
     node.read_barrier(request.local).await?;
     let locations = node.controller.replica().read(|state| state.locations().cloned().map(Into::into).collect());
     Ok(pb::LocationListReply { locations })
+}
+
+/// Lists the segments that set leftovers aside or move snapshot records.
+pub(crate) async fn definition_options<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::DefinitionOptionsRequest,
+) -> Result<BoxStream<'static, pb::SegmentDefinitions>, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(request.local).await?;
+    let rows = node.controller.replica().read(|state| Vec::from_iter(state.segment_definitions().cloned()));
+    Ok(Box::pin(stream::iter(rows.into_iter().map(Into::into))))
 }
 
 /// Sets a segment's overcommit and shared storage.

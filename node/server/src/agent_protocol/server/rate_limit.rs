@@ -13,6 +13,9 @@ const MESSAGE_COST: Millis = Millis(5);
 /// Cost of an inventory report, which may be of maximum size: an agent sends fewer than ten a second.
 const REPORT_COST: Millis = Millis(50);
 
+/// Cost of asking for the list of all disks, whose answer may be of maximum size: an agent asks at most once a second.
+const LIST_COST: Millis = Millis(200);
+
 /// Allows for a burst, as after a network outage.
 const BURST: Millis = Millis(10_000);
 
@@ -27,7 +30,8 @@ impl MessageRateLimiter {
     /// Returns how long a message has to wait that arrives at `now`.
     pub(super) fn wait(&mut self, message: &AgentMessage, now: Millis) -> Millis {
         let cost = match message.kind {
-            Some(Kind::Report(_)) => REPORT_COST,
+            Some(Kind::Report(_) | Kind::DiskQuestion(_) | Kind::Definitions(_)) => REPORT_COST,
+            Some(Kind::ListDisks(_)) => LIST_COST,
             Some(Kind::Heartbeat(_) | Kind::Answer(_) | Kind::Peers(_) | Kind::State(_) | Kind::RenewMs(_)) | None => {
                 MESSAGE_COST
             }

@@ -64,7 +64,11 @@ pub(super) fn seal_copy<E: Environment>(key: &ClusterKey, message: AgentMessage)
 pub(super) fn unseal_order(key: &ClusterKey, message: ControllerMessage) -> Option<ControllerMessage> {
     let mut order = match message {
         ControllerMessage::Order(order) => order,
-        other @ (ControllerMessage::Ack(_) | ControllerMessage::Lease(_)) => return Some(other),
+        other @ (ControllerMessage::Ack(_)
+        | ControllerMessage::Lease(_)
+        | ControllerMessage::DiskAnswer(..)
+        | ControllerMessage::DiskList(_)
+        | ControllerMessage::DiskOrders(_)) => return Some(other),
     };
     if let Action::Start { definition } = &mut order.action {
         match key.open_definition(order.instance, definition) {

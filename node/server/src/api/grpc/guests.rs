@@ -7,7 +7,7 @@ use quorumfence_proto::pb;
 use tonic::Request;
 
 use super::{Reply, ReplyStream, auth, respond_stream};
-use crate::service::{Node, desired};
+use crate::service::{Node, desired, segments};
 
 #[derive(Debug)]
 pub(super) struct GuestsService<E: Environment> {
@@ -21,5 +21,15 @@ impl<E: Environment> pb::guests_server::Guests for GuestsService<E> {
     async fn desired_states(&self, request: Request<pb::DesiredStatesRequest>) -> Reply<Self::DesiredStatesStream> {
         let caller = auth::user(&self.node, &request)?;
         respond_stream(desired::list(&self.node, &caller, request.into_inner()).await)
+    }
+
+    type DefinitionOptionsStream = ReplyStream<pb::SegmentDefinitions>;
+
+    async fn definition_options(
+        &self,
+        request: Request<pb::DefinitionOptionsRequest>,
+    ) -> Reply<Self::DefinitionOptionsStream> {
+        let caller = auth::user(&self.node, &request)?;
+        respond_stream(segments::definition_options(&self.node, &caller, request.into_inner()).await)
     }
 }

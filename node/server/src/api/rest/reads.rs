@@ -171,7 +171,8 @@ pub(super) async fn instances(mut call: Call, InstanceQuery { local, host }: Ins
 
 pub(super) async fn recovery(mut call: Call, _: Nothing) -> Items<RecoveryRulesView> {
     let id: SegmentId = call.path("segment")?;
-    Ok(vec![read::segment(&mut call.client, &id).await?.into()])
+    let segment = read::segment(&mut call.client, &id).await?;
+    Ok(vec![RecoveryRulesView::read(&mut call.client, segment).await?])
 }
 
 pub(super) async fn instance(mut call: Call, how: Consistency) -> Items<GuestView> {

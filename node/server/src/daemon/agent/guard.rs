@@ -4,7 +4,9 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use quorumfence_drivers::hypervisor::guard::{GuardAnswer, GuardFiles, SERVER_ANSWER_TIMEOUT};
+use quorumfence_drivers::hypervisor::guard::{
+    DISK_QUESTION, DiskAnswer, GuardAnswer, GuardFiles, SERVER_ANSWER_TIMEOUT,
+};
 use quorumfence_drivers::hypervisor::libvirt::Starts;
 use quorumfence_machine::InstanceId;
 use quorumfence_node_core::agent::Agent;
@@ -22,6 +24,9 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time for a quorum to hear of this boot, and for Nova to say where a server is that may have been evacuated.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Room for the most disks that a question may name.
+const QUESTION_BYTES_MAX: u64 = 1 << 20;
 
 /// Pause after a failure, such as a lack of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -50,6 +55,9 @@ pub(crate) async fn serve(listener: UnixListener, agent: Agent<Production>, star
 async fn answer(mut hook: UnixStream, agent: &Agent<Production>, starts: &Starts) -> io::Result<()> {
     let mut instance = InstanceId([0; 16]);
     hook.read_exact(&mut instance.0).await?;
+    if instance == DISK_QUESTION {
+        return answer_about_disks(hook, agent).await;
+    }
     let answer = match starts.resumes(instance) {
         Some(resumes) => GuardAnswer::Ordered { resumes },
         None => {
@@ -60,6 +68,17 @@ async fn answer(mut hook: UnixStream, agent: &Agent<Production>, starts: &Starts
             };
             confirmed.map_or(GuardAnswer::NoQuorum, GuardAnswer::Confirmed)
         }
+    };
+    hook.write_all(&serde_json::to_vec(&answer)?).await
+}
+
+async fn answer_about_disks(mut hook: UnixStream, agent: &Agent<Production>) -> io::Result<()> {
+    let mut question = Vec::new();
+    (&mut hook).take(QUESTION_BYTES_MAX).read_to_end(&mut question).await?;
+    let answer = match timeout(QUORUM_TIMEOUT, agent.disk_writer(serde_json::from_slice(&question)?)).await {
+        Ok(Some(Some(writer))) => DiskAnswer::Taken(writer),
+        Ok(Some(None)) => DiskAnswer::Free,
+        Ok(None) | Err(_) => DiskAnswer::NoQuorum,
     };
     hook.write_all(&serde_json::to_vec(&answer)?).await
 }

@@ -6,9 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::hypervisor::guard::{GuardFiles, Hook, OVERRIDE_LIFE};
+use quorumfence_drivers::hypervisor::libvirt::put_definition_back;
 use quorumfence_drivers::input;
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::directory::AgentDirectory;
 use quorumfence_node_server::config;
 use serde::Serialize;
 
@@ -16,6 +18,11 @@ use crate::cli::{Globals, paths};
 
 const QEMU_HOOK: &str = include_str!("../../../../../deploy/libvirt/qemu-hook.sh");
 const DAEMON_HOOK: &str = include_str!("../../../../../deploy/libvirt/daemon-hook.sh");
+
+const INSTALLED_HOOK: &str = "/etc/libvirt/hooks/qemu.d/quorumfence";
+
+/// The libvirt that runs that hook.
+const LIBVIRT: &str = "qemu:///system";
 
 /// Set by a script that hands this command's output to libvirt. That of release 0.2.0 does not.
 const FILTERS: &str = "QUORUMFENCE_HOOK_FILTERS";
@@ -36,6 +43,8 @@ pub enum Verb {
         hooks_dir: PathBuf,
     },
     /// Allow one start of a guest on this host, overriding the guard. Needs neither the agent nor a quorum.
+    ///
+    /// If the agent has set the guest's definition aside, this puts it back.
     Allow {
         /// The guest's name or UUID. Make sure that it runs nowhere else: a second copy corrupts its disks.
         guest: String,
@@ -75,18 +84,28 @@ impl Verb {
                 install(&data_dir, &hooks_dir).map_err(|error| unwritten(&format!("the hooks in {hooks}"), &error))?;
                 format!("installed the start guard in {hooks}; 'systemctl reload libvirtd' loads it")
             }
-            Self::Allow { guest } => {
-                let files = GuardFiles::new(Path::new(paths::AGENT_DIRECTORY));
-                files.allow_once(&guest).map_err(|error| unwritten("the override", &error))?;
-                format!(
-                    "the start guard lets {guest} start once on this host, within {} minutes",
-                    OVERRIDE_LIFE.as_secs() / 60
-                )
-            }
+            Self::Allow { guest } => allow(&guest)?,
         };
         let text = format!("{message}\n");
         output::print(globals.output, &[Done { message }], |_| text)
     }
+}
+
+fn allow(guest: &str) -> Result<String, Failure> {
+    let files = GuardFiles::new(&guarded_directory());
+    files.allow_once(guest).map_err(|error| unwritten("the override", &error))?;
+    let is_back = put_definition_back(LIBVIRT, &files, guest)
+        .map_err(|why| Failure::new(Exit::Failed, format!("cannot put the definition of {guest} back: {why}")))?;
+    let minutes = OVERRIDE_LIFE.as_secs() / 60;
+    let allowed = format!("the start guard lets {guest} start once on this host, within {minutes} minutes");
+    Ok(if is_back { format!("{guest} is defined here again, and {allowed}") } else { allowed })
+}
+
+/// Returns the agent's directory that the installed hook names.
+fn guarded_directory() -> PathBuf {
+    let script = fs::read_to_string(INSTALLED_HOOK).unwrap_or_default();
+    let named = script.lines().find_map(|line| shlex::split(line.strip_prefix("data_dir=")?)?.pop());
+    named.unwrap_or_else(|| paths::AGENT_DIRECTORY.into()).into()
 }
 
 fn unwritten(what: &str, error: &io::Error) -> Failure {
@@ -121,7 +140,9 @@ fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
     let boot = quorumfence_node_server::daemon::agent::boot(Path::new(config::BOOT_ID_FILE))
         .map_err(|error| failed(&error))?;
     let files = GuardFiles::new(data_dir);
-    let hook = Hook::new(&files, boot, &xml).map_err(|error| failed(&error))?;
+    let host =
+        AgentDirectory::open(data_dir).and_then(|directory| directory.description()).ok().map(|agent| agent.host);
+    let hook = Hook::new(&files, boot, &xml).map_err(|error| failed(&error))?.on_host(host);
     if phase == "migrate" && std::env::var_os(FILTERS).is_some() {
         let stamped = hook.stamp_migration(&xml).map_err(|error| failed(&error))?;
         return io::stdout().write_all(stamped.unwrap_or_default().as_bytes()).map_err(|error| failed(&error));

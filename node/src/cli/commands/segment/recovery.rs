@@ -1,7 +1,7 @@
 //! `quorumfence segment recovery`
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use quorumfence_machine::{RecoveryMethod, Segment, SegmentId};
+use quorumfence_machine::{RecoveryMethod, SegmentId};
 use quorumfence_node_client::operation::segment::{RulesPatch, SegmentOperation, SegmentValues};
 use quorumfence_node_client::operation::{canonical_text, read};
 use quorumfence_node_client::output::facts;
@@ -87,7 +87,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     rules.0.extend(RulesPatch::of(&args.handling).0);
     // With a request id, even a no-op is committed. Otherwise its retry could undo a later change.
     if method == known.method && rules.over(&known.rules)? == known.rules && !args.change.has_request_id() {
-        return show(known, globals);
+        return show(RecoveryRulesView::read(&mut context.client, known).await?, globals);
     }
     let values = SegmentValues {
         method: args.method.or(rules.0.is_empty().then_some(method)),
@@ -97,9 +97,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     SegmentOperation::Set(values).run(&mut context, &args.segment).await?.print(globals.output)
 }
 
-fn show(segment: Segment, globals: &Globals) -> Result<(), Failure> {
-    let mut lines = vec![("segment", segment.id.to_string()), ("method", segment.method.to_string())];
-    let shown = RecoveryRulesView::from(segment);
+fn show(shown: RecoveryRulesView, globals: &Globals) -> Result<(), Failure> {
+    let mut lines = vec![("segment", shown.segment.to_string()), ("method", shown.method.to_string())];
     lines.extend(shown.rules.clone());
     output::print(globals.output, &[shown], |_| facts(&lines))
 }

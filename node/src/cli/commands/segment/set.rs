@@ -1,6 +1,7 @@
 //! `quorumfence segment set`
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use quorumfence_machine::definitions::DefinitionPatch;
 use quorumfence_machine::{PolicyField, SegmentId};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::segment::{SegmentOperation, SegmentValues};
@@ -32,6 +33,14 @@ pub struct Args {
     inherit: Vec<PolicyField>,
     #[command(flatten)]
     placement: PlacementArgs,
+    /// Whether agents take the definitions of guests that have left their host out of libvirt, and keep them. A tool
+    /// that creates whatever is not listed may then overwrite a running guest's disk. Initially off.
+    #[arg(long, value_enum, value_name = "SWITCH")]
+    set_aside: Option<policy::Switch>,
+    /// Whether libvirt's records of snapshots and checkpoints follow a guest that the cluster moves. Without that, a
+    /// guest with a snapshot cannot be drained. Initially off.
+    #[arg(long, value_enum, value_name = "SWITCH")]
+    move_snapshots: Option<policy::Switch>,
     #[command(flatten)]
     why: ReasonArgs,
     #[command(flatten)]
@@ -47,9 +56,16 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut values = values::given(args.values, args.placement);
     values.policy.inherit = args.inherit.into_iter().collect();
     values.policy.leave_location = args.no_location;
-    if values == SegmentValues::default() {
+    let definitions = DefinitionPatch {
+        set_aside: args.set_aside.map(Into::into),
+        move_snapshots: args.move_snapshots.map(Into::into),
+    };
+    if values == SegmentValues::default() && definitions == DefinitionPatch::default() {
         return Err(policy::nothing_to_set("segment"));
     }
     let mut context = args.change.context(globals, args.why.as_str())?;
-    SegmentOperation::Set(values).run(&mut context, &args.segment).await?.print(globals.output)
+    SegmentOperation::SetWithDefinitions(values, definitions)
+        .run(&mut context, &args.segment)
+        .await?
+        .print(globals.output)
 }

@@ -244,6 +244,8 @@ pub(in crate::cli) fn rows(state: &State) -> BTreeMap<&'static str, u64> {
             Record::EndedLogins(_) => "ended logins",
             Record::Incident(_) => "incidents",
             Record::DesiredState(_) => "desired states",
+            Record::Definitions(_) => "hosts' leftovers",
+            Record::SegmentDefinitions(_) => "segments' options for leftovers",
             Record::KeyRotation(_) => "key rotations",
             Record::Forgotten(_) => "forgotten guests",
             Record::Host(_) => "hosts",

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use quorumfence_machine::definitions::DefinitionOptions;
 use quorumfence_machine::{self as machine, Millis, RecoveryMethod, Reserve, Segment, State};
 use quorumfence_node_client::view::segment::{INHERITABLE, SegmentView};
 use quorumfence_node_client::{Failure, segment_options};
@@ -111,6 +112,19 @@ fn placement(segment: &Segment) -> Vec<Field> {
     [Section::Placement.fields(segment), Section::Planning.fields(segment)].concat()
 }
 
+fn definitions(state: &State, segment: &Segment) -> Vec<Field> {
+    if segment.platform.is_nova() {
+        return Vec::new();
+    }
+    let options = state.definition_options(&segment.id);
+    vec![
+        Field::switch("setAside", "Set leftover definitions aside", options.set_aside)
+            .help(DefinitionOptions::SET_ASIDE_RISK),
+        Field::switch("moveSnapshots", "Move snapshot records", options.move_snapshots)
+            .help("Without this, a guest with a snapshot cannot be drained."),
+    ]
+}
+
 pub(super) fn create() -> Form {
     let platform = Field::choice("instances", "Instances", PLATFORMS.map(|(name, _)| name)).value(PLATFORMS[0].0);
     Form::new("Create segment", BACK, segments::create)
@@ -135,6 +149,7 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             .fields(Section::Basic.fields(segment))
             .fields([method(segment)])
             .fields(Section::OptIn.fields(segment))
+            .fields(definitions(state, segment))
             .fields(placement(segment))
             .fields([reserved, reason()]),
         "delete" => Form::new(format!("Delete segment {}", segment.id), BACK, segments::delete).dangerous(&segment.id),

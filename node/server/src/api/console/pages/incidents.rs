@@ -100,7 +100,9 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
     let blocks = vec![
         present::block(headline, &outages),
         request.sortable("Guests", &columns, incident.guests.clone(), guest_row, "No guest was running there."),
-        Block::new("", Body::Stats(stats)),
+        Block::new("", Body::Stats(stats)).footer(
+            incident.age_of_records().map(|age| format!("The guests' records were {age}.")).unwrap_or_default(),
+        ),
         Block::new("Timeline", Body::Chart(chart::draw(&spans))).footer(chart_footer),
         Block::table("Events", &["After", "Event"], events, "They are now only in the audit trail.")
             .footer(shortened_to_fit(incident.events.len())),
@@ -168,6 +170,7 @@ fn markdown(incident: &IncidentView, cluster: &str) -> String {
         format!("- Cluster: {}\n- Cause: {}", plain(cluster), plain(&incident.summary)),
         format!("- Began: {}\n- Outcome: {}", incident.began, incident.stage.text()),
     ];
+    lines.extend(incident.age_of_records().map(|age| format!("- Guests' records: {age}")));
     lines.extend(incident.outages.iter().map(|now| format!("- Now: {} {}", plain(&now.why), plain(&now.next_step))));
     lines.push("\n## Guests\n\n| guest | protection | outcome | downtime |\n| --- | --- | --- | ---: |".into());
     lines.extend(incident.guests.iter().map(|guest| row(&guest.row())));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorumfence_machine::{HostId, Instance, InstanceId, ProblemKind};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::dash;
-use quorumfence_node_client::view::desired::DesiredStateView;
+use quorumfence_node_client::view::desired::{DesiredStateView, describe_leftovers};
 use quorumfence_node_client::view::event_filter::instance_of;
 use quorumfence_node_client::view::instance::{InstanceView, RecoveryView};
 
@@ -44,12 +44,13 @@ fn protection(snapshot: &Snapshot, row: &Instance) -> Cell {
 
 /// Returns what a guest or a server should do, and its next step if it is down.
 pub(super) fn desired_facts(snapshot: &Snapshot, id: InstanceId) -> Vec<(&'static str, Cell)> {
-    let Some(desired) = desired::report(&snapshot.protection, id).map(DesiredStateView::from) else {
-        return Vec::new();
-    };
+    let Some(report) = desired::report(&snapshot.protection, id) else { return Vec::new() };
+    let leftovers = describe_leftovers(&report.leftovers_on);
+    let desired = DesiredStateView::from(report);
     let mut facts = vec![("Should be", text(desired.description()))];
     facts.extend(desired.down_since.as_ref().map(|since| ("Down since", Tone::Bad.cell(since))));
     facts.extend(desired.next_step_text().map(|step| ("Next step", text(step))));
+    facts.extend(leftovers.map(|hosts| ("Also defined on", text(hosts))));
     facts
 }
 

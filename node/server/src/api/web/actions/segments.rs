@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
+use quorumfence_machine::definitions::DefinitionPatch;
 use quorumfence_machine::{Inheritable, Millis, Platform, RecoveryMethod};
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::location::LocationOperation;
@@ -44,6 +45,10 @@ macro_rules! request {
             rules: Option<BTreeMap<String, Value>>,
             /// All its reserved hosts.
             reserved_hosts: Option<Vec<String>>,
+            /// Whether agents take the definitions of guests that have left their host out of libvirt. Not for a new segment.
+            set_aside: Option<bool>,
+            /// Whether snapshot records follow a guest that the cluster moves. Not for a new segment.
+            move_snapshots: Option<bool>,
             /// An empty name leaves the location.
             location: Option<String>,
             /// The values to take from the location again: ha, failure-threshold and evacuation.
@@ -118,6 +123,10 @@ fn named<T: Copy>(field: &str, choices: &[(&str, T)], name: &str) -> Result<T, F
 }
 
 impl SegmentRequest {
+    fn definitions(&self) -> DefinitionPatch {
+        DefinitionPatch { set_aside: self.set_aside, move_snapshots: self.move_snapshots }
+    }
+
     fn values(&self) -> Result<SegmentValues, Failure> {
         let mut values = self.options()?;
         for name in &self.inherit {
@@ -145,6 +154,10 @@ impl SegmentRequest {
 
 pub(crate) async fn create(call: Call, given: SegmentRequest) -> Result<Outcome, Failure> {
     let id = parse("name", given.name.as_deref().unwrap_or_default())?;
+    if given.definitions().opts_in() {
+        let key = if given.set_aside == Some(true) { "setAside" } else { "moveSnapshots" };
+        return Err(invalid(key, "create the segment first, and then switch this on"));
+    }
     SegmentOperation::Create(given.values()?).run(&mut call.context(&given.reason), &id).await
 }
 
@@ -152,7 +165,8 @@ pub(crate) async fn set(call: Call, given: SegmentRequest) -> Result<Outcome, Fa
     if given.name.is_some() {
         return Err(invalid("name", "a segment cannot be renamed"));
     }
-    SegmentOperation::Set(given.values()?).run(&mut call.context(&given.reason), &call.path("segment")?).await
+    let operation = SegmentOperation::SetWithDefinitions(given.values()?, given.definitions());
+    operation.run(&mut call.context(&given.reason), &call.path("segment")?).await
 }
 
 pub(crate) async fn delete(call: Call, OptionalReason { reason }: OptionalReason) -> Result<Outcome, Failure> {
