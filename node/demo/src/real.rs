@@ -208,6 +208,7 @@ impl Real {
     /// Runs Debian's libvirt-guests script on a host, and returns its errors.
     fn libvirt_guests(&self, host: &HostId, verb: &str) -> Result<String, Failure> {
         self.console.print(&format!("  {host}$ {LIBVIRT_GUESTS} {verb}"))?;
+        self.host(host).resume_guests_at_boot().map_err(|error| failed(&error))?;
         let mut script = self.host(host).inside(LIBVIRT_GUESTS).map_err(|error| failed(&error))?;
         let output = script.arg(verb).output().map_err(|error| failed(&error))?;
         Ok(String::from_utf8_lossy(&output.stderr).into())

@@ -80,7 +80,7 @@ impl Host {
             &format!("host_uuid = \"{system_uuid}\"\nauth_unix_rw = \"none\"\n"),
         )?;
         write(&directory.join("etc/qemu.conf"), QEMU_CONF)?;
-        write(&directory.join("etc/libvirt-guests"), "ON_BOOT=start\nON_SHUTDOWN=suspend\n")?;
+        write(&directory.join("etc/libvirt-guests"), "ON_SHUTDOWN=suspend\n")?;
         super::objects::define(&directory)?;
         let chassis = rig.join("chassis.sh");
         let bmc_address = Ipv4Addr::new(198, 18, *subnet, 1);
@@ -207,6 +207,11 @@ impl Host {
             return Ok(Vec::new());
         }
         read(&path)?.lines().map(|line| PowerFact::of(line).ok_or_else(|| bad_record(&path, line))).collect()
+    }
+
+    /// Sets its libvirt-guests to start the guests that it has saved.
+    pub fn resume_guests_at_boot(&self) -> Result<(), Error> {
+        write(&self.directory.join("etc/libvirt-guests"), "ON_BOOT=start\nON_SHUTDOWN=suspend\n")
     }
 
     /// Suspends its command, which must be running.

@@ -126,6 +126,7 @@ fn guests_come_back_after_a_reboot_before_and_after_the_first_arm() {
     site.arm();
     site.says("instance show auto", "by the cluster");
     until(|| site.sh(1, "ls /etc/libvirt/qemu/autostart"), String::is_empty);
+    site.host(1).resume_guests_at_boot().unwrap();
     site.sh(1, &format!("virsh destroy auto; {LIBVIRT_GUESTS} stop"));
     until(|| site.show("saved"), |row| row["state"] == "stopped");
     site.run("disarm --reason test");
