@@ -311,6 +311,8 @@ pub enum OperatorAction {
     Move(HostId),
     /// Something that needs defined guests, which only the simulation has.
     Defined(GuestStep),
+    /// A tool defines it anew on a host, under another UUID, and starts that for a moment.
+    Twin(HostId),
 }
 
 /// What a person does.

@@ -306,6 +306,7 @@ fn operator_action(words: &mut Words<'_>) -> Result<OperatorAction, String> {
         "start" => host(words).map(OperatorAction::Start),
         "migrate" => host(words).map(OperatorAction::Migrate),
         "move" => host(words).map(OperatorAction::Move),
+        "twin" => host(words).map(OperatorAction::Twin),
         other => {
             let step = GuestStep::ALL.into_iter().find(|step| step.word() == other);
             step.map(OperatorAction::Defined).ok_or_else(|| format!("'{other}' happens to no instance"))

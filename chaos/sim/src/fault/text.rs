@@ -196,6 +196,7 @@ impl fmt::Display for OperatorAction {
             Self::Start(host) => write!(f, "start {host}"),
             Self::Migrate(host) => write!(f, "migrate {host}"),
             Self::Move(host) => write!(f, "move {host}"),
+            Self::Twin(host) => write!(f, "twin {host}"),
         }
     }
 }

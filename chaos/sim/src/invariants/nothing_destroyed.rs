@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{Event, HostId, InstanceId};
+use quorumfence_machine::{Event, HostId, InstanceId, Version};
 
 use super::Promise;
 use super::committed::Committed;
@@ -22,6 +22,10 @@ pub struct NothingDestroyed {
     /// The guests that have not run since they were saved.
     saved: BTreeSet<InstanceId>,
     versions: VersionFloors,
+    /// Whether the cluster version looks for stale records.
+    guards_disks: bool,
+    /// The hosts that were admitted since they last lost their power.
+    back: BTreeSet<HostId>,
     judged: u64,
 }
 
@@ -33,12 +37,25 @@ impl Promise for NothingDestroyed {
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
         if let Some(entry) = self.committed.entry(observation) {
             self.was_armed |= entry.events.iter().any(|event| matches!(event, Event::Armed { .. }));
+            for event in entry.events {
+                if let Event::ClusterUpgraded { version } = event {
+                    self.guards_disks = *version >= Version::GUARDS_DISKS;
+                } else if let Event::HostAdmitted { host, .. } = event {
+                    self.back.insert(host.clone());
+                }
+            }
+        } else if let Seen::PowerOff { host, .. } = &observation.seen {
+            self.back.remove(host);
+        } else if observation.seen == Seen::Closed
+            && let Some((instance, host)) = self.versions.unnoticed_loss(|host| self.back.contains(host))
+        {
+            return Err(format!("{instance} has booted without its last snapshot on {host}, and nobody is told"));
         } else if let Seen::Opened { segment, .. } = &observation.seen {
             self.is_novas = segment.platform.is_nova();
         } else if let Seen::Started { instance, host, .. } = &observation.seen {
             self.last_host.insert(*instance, host.clone());
             self.saved.remove(instance);
-            self.versions.started(*instance, host);
+            self.versions.started(*instance, host, self.guards_disks);
         } else if let Seen::Changed { instance, host, change } = &observation.seen
             && let Some(why) = self.violation(*instance, host, *change)
         {
@@ -66,9 +83,11 @@ impl NothingDestroyed {
             | GuestChange::WritesBlocked
             | GuestChange::WritesAllowed
             | GuestChange::Destroyed => return None,
-            GuestChange::Booted(_) | GuestChange::Wrote(_) | GuestChange::Recorded(_) => {
-                self.versions.violation(instance, host, change)
-            }
+            GuestChange::TwinStarted | GuestChange::TwinRefused => return None,
+            GuestChange::Booted(_)
+            | GuestChange::Wrote(_)
+            | GuestChange::Recorded(_)
+            | GuestChange::StaleRecordFound => self.versions.violation(instance, host, change),
             GuestChange::Resumed => {
                 (!ran_here_last || !self.saved.contains(&instance)).then_some("and has run since it was saved")
             }

@@ -1,4 +1,4 @@
-//! S1: an instance never runs on two hosts at once.
+//! S1: an instance never runs on two hosts at once, and no guest of another UUID writes its disk while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use quorumfence_machine::{HostId, InstanceId};
 
 use super::Promise;
 use super::wrong_proof::WrongProofs;
-use crate::observation::{Observation, Seen};
+use crate::observation::{GuestChange, Observation, Seen};
 
 /// Judges S1 by the word of hypervisors and of the storage. A second start on the same host is the hypervisor's matter.
 #[derive(Debug, Default)]
@@ -35,6 +35,11 @@ impl Promise for OneHome {
                 self.excused.insert((*instance, home.clone()));
             }
             self.homes.insert(*instance, host.clone());
+        } else if let Seen::Changed { instance, host, change: GuestChange::TwinStarted } = &observation.seen {
+            self.judged += 1;
+            if let Some(home) = self.homes.get(instance).filter(|_| !is_excused(host)) {
+                return Err(format!("another guest writes the disk of {instance} on {host}, while it runs on {home}"));
+            }
         } else if let Seen::Ended { instance, host } = &observation.seen {
             self.excused.remove(&(*instance, host.clone()));
             if self.homes.get(instance) == Some(host) {
@@ -88,6 +93,14 @@ mod tests {
             &Scenario::new().started(1, "a", None).seen(corrupted),
             "a and b write the volume of",
         );
+    }
+
+    #[test]
+    fn a_guest_of_another_uuid_may_not_write_the_disk_of_one_that_runs() {
+        let twin_on = |name| Scenario::new().started(1, "a", None).changed(1, name, GuestChange::TwinStarted);
+        assert_holds::<OneHome>(&Scenario::new().changed(1, "a", GuestChange::TwinStarted));
+        assert_violation::<OneHome>(&twin_on("a"), "another guest writes the disk");
+        assert_violation::<OneHome>(&twin_on("b"), "another guest writes the disk");
     }
 
     #[test]

@@ -186,6 +186,7 @@ impl Recovered {
             OperatorAction::End | OperatorAction::Defined(GuestStep::Save) => drop(self.ends.insert(id, at)),
             OperatorAction::Defined(_) => {}
             OperatorAction::Move(to) => drop(self.moves.insert(id, to)),
+            OperatorAction::Twin(_) => {}
             OperatorAction::Start(_) | OperatorAction::Migrate(_) => drop(self.moves.remove(&id)),
         }
     }

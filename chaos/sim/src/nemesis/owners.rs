@@ -1,6 +1,7 @@
 //! Faults about defined guests: what their owners and libvirt-guests do on an ordinary day.
 
 use quorumfence_machine::{HostId, Millis};
+use quorumfence_raft::Failpoint;
 
 use super::{Blowing, Nemesis, Sight};
 use crate::fault::{Deed, Fault, GuestStep, HostBlow, OperatorAction};
@@ -36,6 +37,14 @@ impl Nemesis {
         let step = if self.rng.percent(50) { GuestStep::WriteState } else { GuestStep::Snapshot };
         let soon = now + self.rng.time(Millis::ZERO, Millis(3000));
         let later = soon + self.rng.time(Millis(300), Millis(3000));
+        // A tool defines the guest anew meanwhile: on its host, or on any other.
+        for host in [&home, &other] {
+            let at = now + self.rng.time(Millis::ZERO, Millis(20_000));
+            self.pending.push((at, guest(OperatorAction::Twin(host.clone()))));
+        }
+        if self.rng.percent(25) {
+            return Some(self.unreported_snapshot(now, &name, &home));
+        }
         self.pending.extend(match self.rng.below(5) {
             0 => vec![(soon, Fault::Host(home, HostBlow::Reboot))],
             1 => vec![(soon, guest(OperatorAction::Defined(GuestStep::Crash)))],
@@ -61,5 +70,20 @@ impl Nemesis {
             }
         });
         Some((guest(OperatorAction::Defined(step)), None))
+    }
+
+    /// A guest gets a snapshot while its agent takes no inventory. Its host then fails, and returns at once or later.
+    fn unreported_snapshot(&mut self, now: Millis, name: &str, home: &HostId) -> Blowing {
+        let host = |fault| Fault::Host(home.clone(), fault);
+        let failure = now + self.rng.time(Millis(300), Millis(3000));
+        self.pending
+            .push((now + Millis(200), Fault::Instance(name.into(), OperatorAction::Defined(GuestStep::Snapshot))));
+        if self.rng.percent(50) {
+            self.pending.push((failure, host(HostBlow::Reboot)));
+        } else {
+            let back = failure + self.rng.time(Millis(500), Millis(30_000));
+            self.pending.extend([(failure, host(HostBlow::PowerCut)), (back, host(HostBlow::PowerOn))]);
+        }
+        (host(HostBlow::Stall(Failpoint::AgentBeforeInventory, Millis(5000))), None)
     }
 }

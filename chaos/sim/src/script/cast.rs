@@ -55,7 +55,10 @@ impl Cast {
             Fault::Instance(name, operator_action) => {
                 let stranger = (!self.instances.contains(name)).then(|| format!("instance {name}"));
                 stranger.or_else(|| match operator_action {
-                    OperatorAction::Start(to) | OperatorAction::Migrate(to) | OperatorAction::Move(to) => host(to),
+                    OperatorAction::Start(to)
+                    | OperatorAction::Migrate(to)
+                    | OperatorAction::Move(to)
+                    | OperatorAction::Twin(to) => host(to),
                     OperatorAction::End | OperatorAction::Defined(_) => None,
                 })
             }

@@ -34,9 +34,8 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         Fault::Operator(Deed::Enrol(_, levels)) => drives(levels),
         Fault::Operator(Deed::RevokeToken(_)) => Err("the product draws the names of its join tokens"),
         Fault::Operator(Deed::Upgrade) => Err("the product founds a cluster with the newest version"),
-        Fault::Instance(_, OperatorAction::Defined(_)) | Fault::Operator(Deed::Overcommit(_)) => {
-            Err("only the simulation has defined guests")
-        }
+        Fault::Instance(_, OperatorAction::Defined(_) | OperatorAction::Twin(_))
+        | Fault::Operator(Deed::Overcommit(_)) => Err("only the simulation has defined guests"),
         Fault::Operator(Deed::LetIn(_) | Deed::Rotate) => Err("one person operates this world"),
         Fault::Operator(Deed::Report(_) | Deed::Regroup(_)) => {
             Err("the controllers of this world do not speak Masakari's API")
@@ -131,7 +130,7 @@ impl Processes {
                 let Some(domain) = self.domains.get(name) else { return Ok(false) };
                 match operator_action {
                     OperatorAction::Move(to) => self.move_by_hand(domain.instance, to)?,
-                    OperatorAction::Defined(_) => bail!("this world cannot do it"),
+                    OperatorAction::Defined(_) | OperatorAction::Twin(_) => bail!("this world cannot do it"),
                     OperatorAction::End | OperatorAction::Start(_) | OperatorAction::Migrate(_) => {
                         act_as_operator(&self.laboratory, domain, operator_action)
                     }

@@ -33,6 +33,7 @@ impl Sim {
                 self.moves.insert(domain.instance, (self.laboratory().now(), known));
             }
             OperatorAction::Defined(step) => self.take_step(domain.instance, *step),
+            OperatorAction::Twin(host) => self.laboratory().start_twin(host, domain.instance),
             OperatorAction::Start(host) if self.guests != Guests::Transient => {
                 self.laboratory().start_by_hand(host, domain)
             }
@@ -151,7 +152,7 @@ pub fn act_as_operator(laboratory: &Laboratory, domain: &Domain, operator_action
             laboratory.finish_move(instance);
         }
         OperatorAction::Move(host) => laboratory.begin_move(instance, host),
-        OperatorAction::Defined(_) => {
+        OperatorAction::Defined(_) | OperatorAction::Twin(_) => {
             unreachable!("the simulation takes these steps itself, and other worlds refuse them")
         }
         OperatorAction::End => laboratory.end_instance(instance),

@@ -42,6 +42,8 @@ struct Inner {
     clock: (LogIndex, ClusterTime),
     /// The versions that the log has of each guest, as of that entry.
     versions: BTreeMap<InstanceId, Versions>,
+    /// The stale records that the log has found, each with its order.
+    stale_records: BTreeSet<(InstanceId, quorumfence_machine::Token)>,
     /// The guests that the log has as stopped, as of that entry.
     stopped: BTreeSet<InstanceId>,
     /// Those of them that have been started, each with its host.
@@ -102,6 +104,14 @@ impl Record {
     fn read_versions(&self, at: LogIndex, state: &State) {
         if at <= self.lock().clock.0 {
             return;
+        }
+        for former in state.hosts().filter_map(|host| state.definitions_on(&host.id)) {
+            for (instance, departure) in former.departures.iter().filter(|(_, row)| row.other_disks().is_some()) {
+                if self.lock().stale_records.insert((*instance, departure.order)) {
+                    let (host, change) = (former.host.clone(), GuestChange::StaleRecordFound);
+                    self.see(Seen::Changed { instance: *instance, host, change });
+                }
+            }
         }
         for guest in state.instances() {
             let versions = Versions::of(&guest.definition, state.state_copy(&(guest.id, StateKind::Tpm)));
