@@ -70,6 +70,12 @@ pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, fence: Token)
         }
     }
 
+    if state.guards_disks() {
+        for (id, target) in claim::unconfirmed_arrivals(state) {
+            guest::leftovers::target_lost(state, id, &target);
+        }
+    }
+
     // The host's other guests need no recovery. Those that have migrated away go to the hosts that run them.
     let other_guests = state.instances_of(host).filter(|guest| guest.recovery.is_none());
     let other_guests = other_guests.map(|guest| guest.id).collect();
@@ -96,8 +102,11 @@ pub(super) fn wait_for_target(state: &mut State, id: InstanceId, fence: Token) {
     };
     guest.recovery =
         Some(Recovery { fence, stage: RecoveryStage::Waiting, refusals, not_before: ClusterTime::default() });
-    guest.may_have_died = None;
+    let death = guest.may_have_died.take();
     guest.drop_power_request();
+    if let Some(death) = death {
+        guest::leftovers::target_lost(state, id, &death.host);
+    }
 }
 
 /// Applies the leader's plan for the guests of one fence. Each move assigns a guest to a target, or parks it.

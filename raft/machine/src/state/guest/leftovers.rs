@@ -180,10 +180,17 @@ pub(in crate::state) fn note_departure(state: &mut State, id: InstanceId, from: 
     });
 }
 
-/// Notes that a target's boot has ended without an answer to its order. The guest may have run there.
+/// Notes that a guest may have run on the target of a start or a migration, which has not become its owner.
 pub(in crate::state) fn target_lost(state: &mut State, id: InstanceId, target: &HostId) {
     if state.instance(&id).is_some_and(|guest| guest.owner != *target) {
         note_departure(state, id, target, Token(state.last_entry()));
+    }
+}
+
+/// Drops what was noted about a host that has become the guest's owner, unless that still needs a person.
+pub(in crate::state) fn arrived(state: &mut State, id: InstanceId, host: &HostId) {
+    if state.departure(host, id).is_some_and(|departure| departure.other_disks().is_none()) {
+        state.edit_definitions(host, |row| drop(row.departures.remove(&id)));
     }
 }
 
@@ -219,6 +226,11 @@ pub(in crate::state) fn compare(state: &mut State, host: &HostId, report: &Agent
             && let Some(guest) = state.instances.get_mut(&listed.id)
         {
             guest.store_definition(listed, rules);
+        }
+        // It has arrived by a migration that its owner has not confirmed, and may end here without that.
+        let is_unordered = |guest: &Instance| guest.assignment().is_none_or(|order| order.host != *host);
+        if listed.state == InstanceState::Running && state.instance(&listed.id).is_some_and(is_unordered) {
+            target_lost(state, listed.id, host);
         }
     }
     for (former_host, id, comparison) in changed_departures(state, host, report) {
@@ -304,7 +316,9 @@ fn comparison_after(
         return if is_final { None } else { Some(departure.comparison.clone()) };
     };
     let is_back = guest.owner == *host && guest.recovery.is_none();
-    let details = listed.details.as_deref().filter(|_| listed.state != InstanceState::Moving);
+    // A copy that runs can still change its disks, or become the guest itself.
+    let details =
+        listed.details.as_deref().filter(|_| !matches!(listed.state, InstanceState::Moving | InstanceState::Running));
     match (&departure.comparison, details) {
         (Comparison::Open | Comparison::Same, _) if is_back => None,
         (Comparison::Open, Some(details)) if departure.recorded.differ_from(details) => {

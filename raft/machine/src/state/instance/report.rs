@@ -370,6 +370,7 @@ pub(in crate::state) fn transfer_to_confirmed_hosts(
 
 /// Gives a guest to the host that runs it, or that ran it last. Returns an event if that is another host than before.
 pub(in crate::state) fn transfer(state: &mut State, at: LogIndex, id: InstanceId, to: HostId) -> Option<Event> {
+    guest::leftovers::arrived(state, id, &to);
     let guest = state.instances.get_mut(&id)?;
     let from = guest.owner.clone();
     guest.set_owner(to.clone(), Token(at));

@@ -197,6 +197,19 @@ pub(in crate::state) fn has_open_claim(state: &State, id: InstanceId) -> bool {
     open_claims(state).any(|claim| claim.guest.id == id)
 }
 
+/// Returns the guests in recovery that may have migrated to a fenced host before it died, each with that host.
+pub(super) fn unconfirmed_arrivals(state: &State) -> Vec<(InstanceId, HostId)> {
+    let mut arrivals = Vec::new();
+    for host in state.hosts.group(&host::Group::Fenced) {
+        let Some((dead_boot, facts)) = DeadBoot::of_fenced(state, &host.id).zip(host.agent.as_ref()) else { continue };
+        let listed = facts.last_running_in(dead_boot.boot).into_iter().chain(facts.last_arriving_in(dead_boot.boot));
+        let claims = listed.filter_map(|id| dead_boot.claim_on(state, facts, id, Arrival::Uncertain));
+        let in_recovery = claims.filter(|claim| claim.guest.recovery.is_some() && claim.guest.owner != host.id);
+        arrivals.extend(in_recovery.map(|claim| (claim.guest.id, host.id.clone())));
+    }
+    arrivals
+}
+
 /// Stores a host's open claims in the guests' records. This must come before the host's admission, which erases the
 /// inventories that the claims are derived from.
 pub(in crate::state) fn store_claims(state: &mut State, at: LogIndex, host: &HostId) {

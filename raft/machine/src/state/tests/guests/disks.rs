@@ -240,6 +240,15 @@ fn an_earlier_stale_record_does_not_hide_the_next() {
 }
 
 #[test]
+fn a_guest_that_ends_on_other_disks_before_its_migration_is_confirmed_needs_a_person() {
+    let mut rig = site_on_base();
+    send(&mut rig, 2, on_disk(2, Running, "base"));
+    assert_eq!(comparison(&rig, 2), Some(Comparison::Open));
+    send(&mut rig, 2, on_disk(2, InstanceState::Crashed, "overlay"));
+    assert_eq!(other_paths(&rig, 2), Some([disk("overlay").path].into()));
+}
+
+#[test]
 fn a_snapshot_on_the_new_host_is_no_stale_record() {
     let mut rig = site_on_base();
     recover(&mut rig);
