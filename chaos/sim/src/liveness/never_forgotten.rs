@@ -58,6 +58,7 @@ struct Guest {
     has_autostart: bool,
     /// An operator's start of it is open. If that fails, the intent from before holds again.
     before_start: Option<Intent>,
+    is_start_open: bool,
     crashes: u32,
     /// It has ended in a way that the cluster leaves to a person.
     may_wait_for_person: bool,
@@ -112,7 +113,8 @@ impl Promise for NeverForgotten {
             Seen::Started { instance, host, .. } => return self.started(*instance, host, observation.at),
             Seen::Ended { instance, host } => self.ended(*instance, host),
             Seen::Changed { instance, host, change } => self.changed(*instance, host, *change),
-            Seen::StopReported { instance } => self.stopped(*instance),
+            // An operator's open start holds, although the guest has ended after it was asked for.
+            Seen::StopReported { instance } if !self.guest(*instance).is_start_open => self.stopped(*instance),
             Seen::PowerOff { host, .. } => self.forget_writes_on(host),
             Seen::Fault { what } => what.parse().into_iter().for_each(|fault| self.take_fault(fault, observation.at)),
             Seen::StatusChecked { named } => return self.check(named),
@@ -146,6 +148,7 @@ impl NeverForgotten {
         guest.home = Some(host.clone());
         guest.intent = Intent::Run;
         guest.before_start = None;
+        guest.is_start_open = false;
         guest.may_wait_for_person = false;
         guest.moves = 0;
         Ok(())
@@ -243,6 +246,13 @@ impl NeverForgotten {
     fn take_request(&mut self, id: InstanceId, what: &GuestEvent) {
         let guest = self.guests.entry(id).or_default();
         let is_home_fenced = guest.home.as_ref().is_some_and(|home| self.fleet.standing(home) == Standing::Fenced);
+        match what {
+            GuestEvent::Requested(action) if action.power().is_some() => {
+                guest.is_start_open = *action == GuestAction::Start
+            }
+            GuestEvent::Done(GuestAction::Start) | GuestEvent::Failed(_) => guest.is_start_open = false,
+            _ => {}
+        }
         match what {
             GuestEvent::Requested(GuestAction::Start) if guest.intent == Intent::Stop => {
                 guest.intent = Intent::Either;

@@ -1,6 +1,6 @@
 //! L3: once the cluster has converged, nothing more happens.
 
-use quorumfence_machine::{Event, HostId, LogIndex, Millis};
+use quorumfence_machine::{Event, GuestEvent, HostId, LogIndex, Millis};
 
 use super::QUIET;
 use crate::invariants::Promise;
@@ -63,7 +63,9 @@ impl Promise for Quiet {
                 self.silent.push((entry.at, entry.index));
             }
             for event in entry.events {
-                if !self.is_slow_retry(event) {
+                // An outage is announced once, up to minutes after it began. That orders nothing.
+                let is_announcement = matches!(event, Event::InstanceChanged { what: GuestEvent::Down(_), .. });
+                if !self.is_slow_retry(event) && !is_announcement {
                     self.noise = Some((entry.at, format!("{} is committed: {event}", entry.index)));
                 }
                 self.fleet.take(&entry, event);

@@ -38,6 +38,8 @@ struct Guest {
     is_given_up: bool,
     /// An operator has asked to start it after that. Such a start is tried once, and its failure is the command's error.
     is_asked_back: bool,
+    /// Somebody has started it after a stop, and its host has died before the log heard of that.
+    is_run_unreported: bool,
 }
 
 impl Visible {
@@ -107,6 +109,9 @@ impl Promise for Visible {
             guest.changed_at = observation.at;
             guest.died_on = None;
             guest.is_asked_back = false;
+            guest.is_run_unreported = false;
+        } else if let Seen::RunNotReported { instance } = &observation.seen {
+            self.guests.entry(*instance).or_default().is_run_unreported = true;
         } else if let Seen::Ended { instance, host } = &observation.seen {
             let guest = self.guests.entry(*instance).or_default();
             guest.hosts.remove(host);
@@ -130,6 +135,7 @@ impl Promise for Visible {
                     && guest.is_protected
                     && guest.died_on.as_ref().is_some_and(|host| !self.is_only_silent(host))
                     && !guest.is_given_up
+                    && !guest.is_run_unreported
                     && !down.contains(id)
                 {
                     return Err(format!("{id} died with its host, and status does not show it"));

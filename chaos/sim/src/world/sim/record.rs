@@ -206,7 +206,8 @@ impl Record {
 impl Inner {
     fn follow_unreported_runs(&mut self, at: Millis, seen: &Seen) {
         if let Seen::Started { instance, host, token: None } = seen
-            && self.stopped.contains(instance)
+            // The report of its shutdown may still be on its way into the log.
+            && (self.stopped.contains(instance) || self.shut_down.contains_key(instance))
         {
             self.unreported.insert(*instance, host.clone());
         } else if let Seen::PowerOff { host, .. } = seen {

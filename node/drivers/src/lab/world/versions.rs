@@ -112,7 +112,15 @@ impl World {
                 let old = Versions::of(definition, None).unwrap_or_default().disks;
                 definition.replace(&format!("{OVERLAY}{old}-"), &format!("{OVERLAY}{new}-"))
             });
-            self.note_versions(host, instance, GuestChange::Wrote);
+            // A transient guest leaves no definition, so only the log can remember its snapshot.
+            if self
+                .hosts
+                .get(host)
+                .and_then(|machine| machine.running.get(&instance))
+                .is_some_and(|domain| !domain.details.transient)
+            {
+                self.note_versions(host, instance, GuestChange::Wrote);
+            }
         }
     }
 
