@@ -210,11 +210,10 @@ impl IncidentView {
         if names.is_empty() { "-".into() } else { named(&names) }
     }
 
-    /// Says how old the records were from which guests were recovered on other hosts.
+    /// Says how old the records were from which guests were recovered.
     pub fn age_of_records(&self) -> Option<String> {
-        let has_moved = |guest: &AffectedGuestView| guest.host.as_ref().is_some_and(|host| *host != self.host);
-        let age = age(Some(self.proven_after_ms.filter(|_| self.guests.iter().any(has_moved))?));
-        Some(format!("up to {age} old at the fence; they lack any change of disks after {}", self.began))
+        let age = age(Some(self.proven_after_ms.filter(|_| self.guests.iter().any(|guest| guest.host.is_some()))?));
+        Some(format!("up to {age} old at the fence; they may lack a change of disks after {}", self.began))
     }
 
     /// Returns what `incident show` prints.
