@@ -101,10 +101,11 @@ fn a_refused_duplicate_is_named_and_is_not_started_on_a_backing_file() {
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn a_leftover_is_set_aside_with_its_state_and_comes_back_whenever_it_is_needed() {
-    let mut site = connected(Site::armed());
+    let site = Site::armed();
     let image = site.shared("db.qcow2");
     site.sh(2, &format!("qemu-img create -f qcow2 {image} 8M"));
     site.start(2, "db", &guest("db", &format!("{}{TPM}", disk(&image))));
+    let mut site = connected(site);
     let tpm = format!("ls /var/lib/libvirt/swtpm/{}/tpm2", site.show("db")["id"].as_str().unwrap());
     let listed = |host| site.sh(host, "virsh list --all --name").trim().to_string();
     site.sh(2, "virsh checkpoint-create-as db c1");

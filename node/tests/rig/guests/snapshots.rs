@@ -48,10 +48,11 @@ fn a_host_that_resets_after_an_unreported_snapshot_has_its_guest_started_on_the_
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn records_follow_a_guest_on_opt_in_and_stay_when_its_migration_fails() {
-    let site = connected(Site::armed());
+    let site = Site::armed();
     let image = site.shared("db.qcow2");
     site.sh(2, &format!("qemu-img create -f qcow2 {image} 8M"));
     site.start(2, "db", &guest("db", &format!("{}<graphics type='vnc' passwd='secret'/>", disk(&image))));
+    let site = connected(site);
     site.sh(2, "virsh snapshot-create-as db first; virsh snapshot-create-as db second");
     let records =
         |host| site.sh(host, "virsh snapshot-list db --name --topological; virsh snapshot-current db --name || true");
@@ -88,11 +89,12 @@ fn records_follow_a_guest_on_opt_in_and_stay_when_its_migration_fails() {
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn checkpoints_that_have_followed_their_guest_are_gone_from_its_former_host() {
-    let site = connected(Site::armed());
+    let site = Site::armed();
     let image = site.shared("db.qcow2");
     site.sh(2, &format!("qemu-img create -f qcow2 {image} 8M"));
     site.run("segment set demo --move-snapshots on");
     site.start(2, "db", &guest("db", &disk(&image)));
+    let site = connected(site);
     site.sh(2, "virsh checkpoint-create-as db c1");
     site.run(&format!("instance move db --to host1 {LIVE}"));
     let checkpoints = |host| site.sh(host, "virsh checkpoint-list db --name").trim().to_string();
