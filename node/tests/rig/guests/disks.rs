@@ -3,7 +3,6 @@
 use std::process::{Child, Command};
 
 use super::arrival::migrate;
-use super::drain::connected;
 use crate::site::{NAMESPACE, PROGRAM, Site, TPM, disk, guest, has, until};
 use crate::writer::{file_disk, raw_disk, writer};
 
@@ -101,15 +100,15 @@ fn a_refused_duplicate_is_named_and_is_not_started_on_a_backing_file() {
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn a_leftover_is_set_aside_with_its_state_and_comes_back_whenever_it_is_needed() {
-    let site = Site::armed();
+    let mut site = Site::armed();
     let image = site.shared("db.qcow2");
     site.sh(2, &format!("qemu-img create -f qcow2 {image} 8M"));
     site.start(2, "db", &guest("db", &format!("{}{TPM}", disk(&image))));
-    let mut site = connected(site);
+    (1..=2).for_each(|host| site.listen_for_migrations(host));
     let tpm = format!("ls /var/lib/libvirt/swtpm/{}/tpm2", site.show("db")["id"].as_str().unwrap());
     let listed = |host| site.sh(host, "virsh list --all --name").trim().to_string();
     site.sh(2, "virsh checkpoint-create-as db c1");
-    site.run(&format!("instance move db --to host1 {LIVE}"));
+    until(|| site.attempt(&format!("instance move db --to host1 {LIVE}")), |(code, _)| *code == 0);
     until(|| site.show("db"), |row| row["leftoversOn"] == serde_json::json!(["host2"]));
 
     has(&site.run("segment set demo --set-aside on"), "may then overwrite");

@@ -94,9 +94,9 @@ fn checkpoints_that_have_followed_their_guest_are_gone_from_its_former_host() {
     site.sh(2, &format!("qemu-img create -f qcow2 {image} 8M"));
     site.run("segment set demo --move-snapshots on");
     site.start(2, "db", &guest("db", &disk(&image)));
-    let site = connected(site);
+    (1..=2).for_each(|host| site.listen_for_migrations(host));
     site.sh(2, "virsh checkpoint-create-as db c1");
-    site.run(&format!("instance move db --to host1 {LIVE}"));
+    until(|| site.attempt(&format!("instance move db --to host1 {LIVE}")), |(code, _)| *code == 0);
     let checkpoints = |host| site.sh(host, "virsh checkpoint-list db --name").trim().to_string();
     until(|| [1, 2].map(checkpoints), |names| *names == ["c1", ""]);
 }
