@@ -73,8 +73,11 @@ impl Restarts for ByDesiredState {
     fn listed_as_stopped(&self, _: &mut Instance) {}
 
     fn start_deferred(&self, state: &mut State, _: LogIndex, id: InstanceId) -> Option<Event> {
-        state.edit_guest(id, |state, guest, _, desired| {
-            if !desired.should_run() && state.is_duplicate(guest) {
+        state.edit_guest(id, |state, guest, owner, desired| {
+            // A guest that was moved here in this boot has been elsewhere since that start was deferred.
+            let has_come_since = owner.agent.as_ref().is_some_and(|facts| guest.token.0 > facts.boot_at)
+                && guest.tracking.ordered_elsewhere;
+            if !desired.should_run() && (has_come_since || state.is_duplicate(guest)) {
                 return;
             }
             desired.set_to_run(state, Intent::Autostart);
