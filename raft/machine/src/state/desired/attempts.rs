@@ -60,7 +60,7 @@ impl StartAttempts {
 pub(super) fn record_failed_start(state: &mut State, action: &GuestAction, result: &RequestResult) -> bool {
     let id = result.instance;
     let Some(guest) = state.instance(&id).filter(|guest| state.awaits_start(guest)) else { return false };
-    let is_blocked = is_lock_conflict(&result.failure) || state.disk_conflict(guest).is_some();
+    let is_blocked = is_lock_conflict(&result.failure) || state.start_conflict(guest).is_some();
     let has_failed_before = state.outage_of(id).is_some_and(|outage| outage.attempts.failing_since.is_some());
     // The guest must not be sent back to this host for its yes alone.
     if !is_blocked && guest.state != InstanceState::Running {

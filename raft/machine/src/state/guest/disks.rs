@@ -112,8 +112,15 @@ impl State {
         has_process && guest.recovery.is_none() && !guest.tracking.undefined && self.presence(guest) != Presence::Down
     }
 
+    /// Returns why no host may start a guest now, because that would damage its disks or another guest's.
+    pub(in crate::state) fn start_conflict(&self, guest: &Instance) -> Option<String> {
+        self.why_order_is_stale(guest)
+            .or_else(|| self.newer_disks_elsewhere(guest))
+            .or_else(|| self.disk_conflict(guest))
+    }
+
     /// Returns why a guest must not be started: another one writes one of its disks, or is about to.
-    pub(in crate::state) fn disk_conflict(&self, guest: &Instance) -> Option<String> {
+    fn disk_conflict(&self, guest: &Instance) -> Option<String> {
         let own_claim = guest.start_claim()?;
         // A guest without exclusive disks needs no search through all guests.
         guest.exclusive_disks().next()?;

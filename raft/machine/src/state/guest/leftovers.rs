@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | was not ordered to start elsewhere | The listing becomes its record. |
 //! | is being started elsewhere, for the first time | The same, and that start is refused unless it has taken effect. |
+//! | last ran on this host, which never became its owner | It is not started, and a finding calls a person. |
 //! | may have run elsewhere | Both sets of disks may have writes. Nothing changes, and a finding calls a person. |
 //!
 //! Invariant: a recovery on stale disks is noticed as soon as the former host reports (rule 77 in deploy/docs/safety.md).
@@ -124,6 +125,20 @@ impl State {
             return None;
         }
         Some(format!("{} has reported other disks of it since this start was ordered", guest.owner))
+    }
+
+    /// Returns why a guest must wait for a person: it last ran on a host that never became its owner, and had other disks
+    /// there. A start from the record would write to the backing file below them.
+    pub(super) fn newer_disks_elsewhere(&self, guest: &Instance) -> Option<String> {
+        let ran_there_last = |row: &&HostDefinitions| {
+            let Some(departure) = row.departures.get(&guest.id) else { return false };
+            row.host != guest.owner && departure.order > guest.token && !guest.was_seen_since(departure.order.0)
+        };
+        let last_host = &self.definitions.group(&Group::Stale(guest.id)).find(ran_there_last)?.host;
+        if self.acceptance(STALE_RECORD, &guest.id.to_string(), self.entry_wall()).is_some() {
+            return None;
+        }
+        Some(format!("it last ran on {last_host}, on other disks than its record has; see the finding {STALE_RECORD}"))
     }
 
     /// Returns whether a host's report would change a record here. Unlike the rest of a report, this also counts while

@@ -85,7 +85,7 @@ impl State {
             stores: store_needs(guest, placement, self.host(&guest.owner)),
             dead_clients: &self.dead_clients(guest) | &*guest.tracking.dead_sessions,
             is_cancelled: guest.is_start_cancelled(),
-            conflict: self.why_order_is_stale(guest).or_else(|| self.disk_conflict(guest)),
+            conflict: self.start_conflict(guest),
             announces: self.announces(guest),
             refuses_other_locks: guest.recovery.is_some() && self.blocklisted_hosts_of(guest).next().is_some(),
         }

@@ -107,7 +107,7 @@ pub(in crate::state) fn remember_refusal(state: &mut State, id: InstanceId, host
     let Some(guest) = state.instance(&id) else { return };
     let Some(target) = state.host(host) else { return };
     // Every host would refuse such a start.
-    if guest.is_start_cancelled() || state.disk_conflict(guest).is_some() || state.why_order_is_stale(guest).is_some() {
+    if guest.is_start_cancelled() || state.start_conflict(guest).is_some() {
         return;
     }
     // A host that makes no checks could never say yes again, and one that says no has seen the cause.

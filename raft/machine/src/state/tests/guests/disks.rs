@@ -77,6 +77,12 @@ fn other_paths(rig: &Rig, number: u8) -> Option<BTreeSet<String>> {
     Some(rig.state.departure(&host(number), instance(1))?.other_disks()?.paths.clone())
 }
 
+fn accept_stale_record(rig: &mut Rig) {
+    let code = Code::StaleRecord.name().into();
+    let subject = instance(1).to_string();
+    rig.ok(Change::Finding(FindingChange::Accept { code, subject, reason: "seen".into(), lasts: None }));
+}
+
 fn opt_in(rig: &mut Rig, patch: DefinitionPatch) {
     rig.ok(Change::Policy(PolicyChange::Definitions { segment: Segment::default().id, patch }));
 }
@@ -211,8 +217,7 @@ fn back_after_a_stale_record() -> Rig {
     let mut rig = site_on_base();
     recover(&mut rig);
     send(&mut rig, 1, on_disk(11, Stopped, "overlay"));
-    let (code, subject) = (Code::StaleRecord.name().into(), instance(1).to_string());
-    rig.ok(Change::Finding(FindingChange::Accept { code, subject, reason: "seen".into(), lasts: None }));
+    accept_stale_record(&mut rig);
     rig.clock += 600_000;
     rig.vote_all(1, Verdict::Alive { boot: boot(11) });
     rig.ok(Change::HostAdmit { host: host(1), boot: boot(11) });
@@ -246,6 +251,13 @@ fn a_guest_that_ends_on_other_disks_before_its_migration_is_confirmed_needs_a_pe
     assert_eq!(comparison(&rig, 2), Some(Comparison::Open));
     send(&mut rig, 2, on_disk(2, InstanceState::Crashed, "overlay"));
     assert_eq!(other_paths(&rig, 2), Some([disk("overlay").path].into()));
+
+    let fence = rig.fence(1);
+    assign(&mut rig, fence, 3);
+    let conflict = |rig: &Rig| rig.state.guest_record(&host(3), instance(1)).unwrap().conditions.conflict.clone();
+    assert!(conflict(&rig).unwrap().contains("it last ran on host2, on other disks"));
+    accept_stale_record(&mut rig);
+    assert_eq!(conflict(&rig), None);
 }
 
 #[test]
