@@ -238,10 +238,11 @@ impl Libvirt {
     }
 
     /// Returns what the driver itself knows about starts. The agent adds its answers.
-    fn start_checks(&self, listed: &[Domain]) -> StartChecks {
+    fn start_checks(&self, listed: &[Domain], subscription: u32) -> StartChecks {
         let refused = &mut lock(&self.seen).refused_migrations;
         refused.retain(|id| listed.iter().any(|domain| domain.instance == *id && domain.state.is_here()));
-        StartChecks { libvirt_run: stamp::libvirt_run(), refused_migrations: refused.clone(), answers: BTreeMap::new() }
+        let libvirt_run = StartChecks::run_number(stamp::libvirt_run(), subscription);
+        StartChecks { libvirt_run, refused_migrations: refused.clone(), answers: BTreeMap::new() }
     }
 
     fn start_of(&self, instance: InstanceId, definition: &str, plan: StartPlan) -> Start {
@@ -325,18 +326,18 @@ impl Hypervisor for Libvirt {
             };
             host.details.monitors.guests = inventory::paused_by_faults(session.connect())?;
             let steady = stalls::steady(session.connect(), &domains)?;
-            Ok((domains, host, steady, definitions))
+            Ok((domains, host, session.subscription(), steady, definitions))
         };
         let mut listed = self.call(Call::Read, deadline, deadline, list).await;
-        if let (Outcome::Observed((domains, host, ..)), Some(records)) = (&mut listed, &self.records) {
+        if let (Outcome::Observed((domains, host, subscription, ..)), Some(records)) = (&mut listed, &self.records) {
             host.details.failure_signs.lost_uplinks = records.complete(domains, host).await;
-            *host.details.start_checks = Some(self.start_checks(domains));
+            *host.details.start_checks = Some(self.start_checks(domains, *subscription));
         }
         let ending_with_host = match &listed {
             Outcome::Observed((domains, ..)) => self.ending_with_host(domains).await,
             Outcome::Refused(_) | Outcome::Unknown(_) => BTreeSet::new(),
         };
-        listed.map(|(mut domains, view, steady, definitions)| {
+        listed.map(|(mut domains, view, _, steady, definitions)| {
             let mut host = view.details;
             self.stalls.mark(&mut domains, &steady, &mut host.monitors.guests);
             let mut seen = lock(&self.seen);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
 
-use crate::site::{Site, has, until, until_within};
+use crate::site::{Site, guest, has, until, until_within};
 use crate::writer::{file_disk, writer};
 
 /// Returns a site whose guest `web` is down, because host2 has booted without the guest's storage.
@@ -73,4 +73,28 @@ fn downtime_after_a_power_cut_of_the_whole_site_includes_the_dark_time() {
     site.writes(site.runs_on("web", &[1, 2, 3]), "web", '2');
     let downtime = || site.items("incident downtime")[0]["downtimeMs"].as_u64().map(Duration::from_millis);
     until(downtime, |downtime| *downtime > Some(DARK));
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_is_killed_while_its_agent_is_dead_is_down() {
+    let site = Site::armed();
+    site.start(2, "persistent", &guest("persistent", ""));
+    site.start(2, "transient", &guest("transient", ""));
+    site.start(2, "survivor", &guest("survivor", ""));
+    site.sh(2, "virsh undefine transient");
+    site.wait_for_table(2, "survivor");
+
+    site.host(2).freeze_command().unwrap();
+    site.sh(2, "kill $(cat /run/libvirt/qemu/persistent.pid); kill -KILL $(cat /run/libvirt/qemu/transient.pid)");
+    until(|| site.sh(2, "virsh list --name"), |running| running.trim() == "survivor");
+    site.host(2).kill_command().unwrap();
+    for name in ["persistent", "transient"] {
+        until(|| site.run(&format!("instance show {name}")), |shown| shown.contains("nothing says why"));
+        assert_eq!(site.show(name)["desired"]["state"], "running");
+    }
+    until(|| site.attempt("status --check").0, |code| *code == 4);
+
+    site.sh(2, "virsh destroy survivor");
+    until(|| site.show("survivor"), |row| row["desired"]["state"] == "stopped");
 }

@@ -14,10 +14,24 @@ pub const START_QUESTIONS_MAX: usize = 4000;
 pub struct StartChecks {
     /// Its answers.
     pub answers: BTreeMap<InstanceId, StartAnswer>,
-    /// It changes when the host's libvirt restarts, as after an upgrade or a change of its configuration.
+    /// It changes when the host's libvirt restarts, as after an upgrade or a change of its configuration. Its upper
+    /// half also changes whenever the agent may have missed libvirt's events; see [`Self::run_number`].
     pub libvirt_run: u64,
     /// The host's own guests whose last live migration failed because the target could not start their QEMU.
     pub refused_migrations: BTreeSet<InstanceId>,
+}
+
+impl StartChecks {
+    /// Returns the value of `libvirt_run` for a run of libvirt, and the agent's subscription to its events. Agents before
+    /// release 0.5.0 report the run alone.
+    pub fn run_number(libvirt: u32, subscription: u32) -> u64 {
+        u64::from(subscription) << u32::BITS | u64::from(libvirt)
+    }
+
+    /// Returns the part of a `libvirt_run` that changes only when libvirt restarts.
+    pub(crate) fn without_subscription(run_number: u64) -> u64 {
+        run_number & u64::from(u32::MAX)
+    }
 }
 
 /// The answer about one guest.

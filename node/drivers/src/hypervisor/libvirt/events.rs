@@ -9,7 +9,7 @@ use std::ffi::{CStr, c_char, c_int, c_uchar, c_void};
 use std::ptr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorumfence_machine::{HostDetails, InstanceId};
 use tokio::sync::Notify;
@@ -180,12 +180,15 @@ pub(super) struct Connection {
     connect: Connect,
     callbacks: Vec<c_int>,
     pub(super) cpus: OnceLock<HostDetails>,
+    /// It differs from that of the connection before, also in another process. Events between the two are lost.
+    pub(super) subscription: u32,
 }
 
 impl Connection {
     /// Subscribes to lifecycle, metadata, device, block job, I/O error and connection close events.
     pub(super) fn register(connect: Connect, event_state: &Arc<EventState>) -> Result<Self, Error> {
-        let mut watch = Self { connect, callbacks: Vec::new(), cpus: OnceLock::new() };
+        let subscription = SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO).subsec_nanos();
+        let mut watch = Self { connect, callbacks: Vec::new(), cpus: OnceLock::new(), subscription };
         watch.add(sys::VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic_lifecycle(), event_state)?;
         watch.add(sys::VIR_DOMAIN_EVENT_ID_METADATA_CHANGE, generic_metadata(), event_state)?;
         watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_ADDED, generic_device(), event_state)?;

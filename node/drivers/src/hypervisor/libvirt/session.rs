@@ -62,6 +62,11 @@ impl Session {
         self.connection.connect()
     }
 
+    /// Returns the number of the connection's subscription to events.
+    pub(super) fn subscription(&self) -> u32 {
+        self.connection.subscription
+    }
+
     /// Returns the CPUs that the host offers. They are read once for each connection.
     pub(super) fn cpus(&self) -> Option<HostDetails> {
         if let Some(known) = self.connection.cpus.get() {

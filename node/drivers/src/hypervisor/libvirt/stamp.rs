@@ -22,7 +22,7 @@ impl DirectoryTimes {
 }
 
 /// Returns a number that changes whenever libvirt's QEMU driver starts; 0 if that cannot be seen.
-pub(super) fn libvirt_run() -> u64 {
+pub(super) fn libvirt_run() -> u32 {
     use std::os::unix::fs::MetadataExt;
-    std::fs::metadata("/run/libvirt/qemu/driver.pid").map_or(0, |file| file.mtime().unsigned_abs())
+    std::fs::metadata("/run/libvirt/qemu/driver.pid").map_or(0, |file| u32::try_from(file.mtime()).unwrap_or(0))
 }

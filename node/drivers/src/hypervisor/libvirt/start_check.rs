@@ -86,7 +86,7 @@ pub struct TargetChecker {
 struct Host {
     link: ConnectionManager,
     /// With the time of their reading, and the run of libvirt.
-    capabilities: Mutex<Option<(Instant, u64, Capabilities)>>,
+    capabilities: Mutex<Option<(Instant, u32, Capabilities)>>,
     ports: Mutex<listeners::AutomaticPorts>,
 }
 

@@ -5,7 +5,7 @@
 
 use super::Group;
 use crate::desired::{GuestOutage, OutageCause, StartAttempts};
-use crate::guest::{GuestAction, HostDetails, RequestResult, is_lock_conflict};
+use crate::guest::{GuestAction, HostDetails, RequestResult, StartChecks, is_lock_conflict};
 use crate::id::{HostId, InstanceId};
 use crate::outcome::InstanceState;
 use crate::state::guest::targets::remember_refusal;
@@ -135,6 +135,8 @@ fn offers_differ((now, before): (&AgentFacts, &AgentFacts)) -> bool {
     let statuses = |details: &HostDetails| {
         Vec::from_iter(details.storage.iter().flat_map(|report| report.stores.values().map(|reading| reading.status)))
     };
-    let libvirt_run = |details: &HostDetails| details.start_checks.as_ref().map(|checks| checks.libvirt_run);
+    let libvirt_run = |details: &HostDetails| {
+        details.start_checks.as_ref().map(|checks| StartChecks::without_subscription(checks.libvirt_run))
+    };
     now.offers != before.offers || statuses(now) != statuses(before) || libvirt_run(now) != libvirt_run(before)
 }

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use super::servers;
 use crate::desired::{AnnouncedStop, DesiredState, GuestOutage, GuestRun, Intent, OutageCause};
 use crate::event::Event;
-use crate::guest::GuestAction;
+use crate::guest::{GuestAction, StartChecks};
 use crate::id::{HostId, InstanceId};
 use crate::lifecycle::{HostEvent, StopKind};
 use crate::outcome::InstanceState;
@@ -300,9 +300,9 @@ fn cause_of_end(
         return Some(OutageCause::NotRecovered);
     }
     // libvirt forgets why a guest has ended when it restarts. And only its events, which a stopped agent misses, tell a
-    // shutdown from a SIGTERM, or say anything about a transient guest.
+    // shutdown from a SIGTERM, or say anything about a transient guest. An agent of 0.4.0 shows only an announced stop.
     let was_agent_away = desired.announced_stop.is_some() && is_listed_within(AGENT_START_TIME, owner, facts);
-    if was_agent_away || has_libvirt_restarted(owner, desired) { Some(OutageCause::Unexplained) } else { None }
+    if was_agent_away || may_have_missed_events(owner, desired) { Some(OutageCause::Unexplained) } else { None }
 }
 
 pub(super) fn cause_after_boot(guest: &Instance) -> OutageCause {
@@ -313,7 +313,14 @@ pub(super) fn has_rebooted(facts: &AgentFacts, desired: &DesiredState) -> bool {
     desired.last_run.as_ref().is_some_and(|run| run.boot != facts.boot)
 }
 
-pub(super) fn has_libvirt_restarted(owner: &Host, desired: &DesiredState) -> bool {
+fn has_libvirt_restarted(owner: &Host, desired: &DesiredState) -> bool {
+    let Some((run, checks)) = desired.last_run.as_ref().zip(owner.start_checks()) else { return false };
+    let before = StartChecks::without_subscription(run.libvirt_run);
+    before != 0 && before != StartChecks::without_subscription(checks.libvirt_run)
+}
+
+/// Returns whether libvirt or the agent has restarted, or their connection has broken, since the guest was seen running.
+pub(super) fn may_have_missed_events(owner: &Host, desired: &DesiredState) -> bool {
     let Some((run, checks)) = desired.last_run.as_ref().zip(owner.start_checks()) else { return false };
     run.libvirt_run != 0 && run.libvirt_run != checks.libvirt_run
 }

@@ -14,7 +14,7 @@
 //! A fence hands all servers of its host over to the evacuation, which keeps its own list of those that are down.
 
 use super::Group;
-use super::evidence::has_libvirt_restarted;
+use super::evidence::may_have_missed_events;
 use super::evidence::{follow_announcement, has_ended_with_shutdown, has_rebooted, record_run};
 use crate::desired::{DesiredState, GuestOutage, Intent, OutageCause, ReconcileStep};
 use crate::event::Event;
@@ -83,7 +83,7 @@ pub(in crate::state) fn follow_host(state: &mut State, name: &HostId) {
             OutageCause::HostBoot
         } else if fault.is_some_and(|fault| fault.kind == FaultKind::Crashed) {
             if state.restarts_on(name) { OutageCause::Crash } else { OutageCause::NotRestarted }
-        } else if has_libvirt_restarted(host, desired) {
+        } else if may_have_missed_events(host, desired) {
             OutageCause::Unexplained
         } else {
             dropped.push(desired.instance);

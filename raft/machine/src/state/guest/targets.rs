@@ -58,6 +58,13 @@ impl Host {
 }
 
 impl State {
+    /// Returns a number that changes when a host's libvirt restarts.
+    fn libvirt_run(&self, facts: &AgentFacts) -> Option<u64> {
+        let run_number = facts.start_checks()?.libvirt_run;
+        // Controllers of 0.4.0 compare the whole number.
+        Some(if self.keeps_desired_states() { StartChecks::without_subscription(run_number) } else { run_number })
+    }
+
     fn instances_refused(&self) -> impl Iterator<Item = &Instance> {
         self.instances.group(&Group::Refused)
     }
@@ -146,7 +153,7 @@ pub(super) fn remember_failed_request(
 pub(in crate::state) fn forget_outdated_refusals(state: &mut State, host: &HostId, before: Option<&AgentFacts>) {
     let Some(now) = state.host(host).and_then(|host| host.agent.as_ref()) else { return };
     let Some(before) = before else { return };
-    let run = |facts: &AgentFacts| (facts.boot, facts.start_checks().map(|checks| checks.libvirt_run));
+    let run = |facts: &AgentFacts| (facts.boot, state.libvirt_run(facts));
     let mut outdated = Vec::new();
     for guest in state.instances_refused() {
         let Some(details) = guest.details.as_ref() else { continue };

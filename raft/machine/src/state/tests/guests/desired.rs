@@ -201,6 +201,7 @@ fn an_end_that_nothing_explains_is_left_to_a_person() {
         *host_details(&mut report).start_checks = Some(StartChecks { libvirt_run, ..StartChecks::default() });
         report
     };
+    let subscription = |number| StartChecks::run_number(1, number);
     let unexplained = (Intent::FoundRunning, Some(OutageCause::Unexplained));
     for (reports, expected) in [
         (vec![under_libvirt_run(Running, 1), under_libvirt_run(Stopped, 2)], unexplained),
@@ -208,6 +209,7 @@ fn an_end_that_nothing_explains_is_left_to_a_person() {
             vec![under_libvirt_run(Running, 1), under_libvirt_run(Running, 2), under_libvirt_run(Stopped, 2)],
             (Intent::ShutDown, None),
         ),
+        (vec![under_libvirt_run(Running, subscription(1)), under_libvirt_run(Stopped, subscription(2))], unexplained),
         (vec![listing(Moving), listing(Crashed)], unexplained),
         (vec![listing(Crashed), listing(Stopped)], unexplained),
     ] {
