@@ -18,6 +18,8 @@ use tokio::time::sleep;
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorumfence");
 const OTHERS: Size = Size { hosts: 190, instances: 19_000 };
 const OWN_GUESTS: u32 = 1000;
+/// No guest runs, so its disks need not exist.
+const SHARED: &str = "/srv/vms";
 const ROUNDS: usize = 41;
 
 #[tokio::main]
@@ -48,8 +50,8 @@ fn definition(number: u32, is_protected: bool) -> String {
     format!(
         "<domain type='qemu'><name>own{number}</name><uuid>00000000-0000-4000-8000-{number:012}</uuid>\
          <metadata>{tag}</metadata><memory unit='MiB'>24</memory><os><type arch='x86_64' machine='q35'>hvm</type></os>\
-         <devices><disk type='network'><driver type='raw'/><target dev='vda'/>\
-         <source protocol='nbd' name='own{number}'><host name='127.0.0.1'/></source></disk></devices></domain>"
+         <devices><disk type='file'><driver type='raw'/><target dev='vda'/>\
+         <source file='{SHARED}/own{number}'/></disk></devices></domain>"
     )
 }
 
@@ -80,6 +82,7 @@ async fn start_host(fleet: &Fleet, root: &Path) -> tokio::process::Child {
     }
     let agent = command(format!("agent run --config {root}/agent/agent.toml")).spawn().unwrap();
     operate("segment create real").await.unwrap();
+    operate(&format!("segment set real --shared-storage {SHARED} --yes")).await.unwrap();
     for _ in 0..120 {
         if operate("host enrol real --segment real").await.is_ok() {
             return agent;
