@@ -5,6 +5,7 @@
 
 mod disks;
 mod hook;
+mod server_names;
 #[cfg(test)]
 mod tests;
 

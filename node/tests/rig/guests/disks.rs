@@ -48,6 +48,10 @@ fn no_guest_of_another_uuid_writes_the_disk_of_a_guest_that_runs_elsewhere() {
         site.define(host, &again);
         site.refuses(host, "db", "may be using it on host1");
     }
+    let address = site.0.rig().bridge_address().to_string();
+    site.sh(3, &format!("echo '{address} nas' >/run/hosts; mount --bind /run/hosts /etc/hosts"));
+    site.define(3, &untagged(&writer("alias", &lun.xml.replace(&address, "nas"))));
+    site.refuses(3, "alias", "may be using it on host1");
     site.define(3, &untagged(&guest("reader", &lun.xml.replace("</disk>", "<readonly/></disk>"))));
     site.sh(3, "virsh start reader; virsh destroy reader");
 

@@ -4,12 +4,12 @@
 //! | --- | --- |
 //! | on a file server | The server's export with the path below it, wherever it is mounted. Also its path in the segment. |
 //! | below a path that is declared as shared | Its path in the segment. |
-//! | an RBD image, also as a volume of a pool | Its pool and name, with each monitor. |
+//! | an RBD image, also as a volume of a pool | Its pool and name, with each monitor. Also its pool and name in the segment, because definitions may name different monitors, or none. |
 //! | an iSCSI LUN | Its target's name and its number, whatever the portal. |
 //! | on any other server | Its name with the server's addresses. |
 //! | on a host's own storage | None. |
 //!
-//! Two disks are the same if they share an address. Servers are compared as they are spelt: no name is resolved.
+//! Two disks are the same if they share an address. No name is resolved here: the guard asks under each spelling.
 
 use super::{GuestFile, Placement};
 use crate::id::SegmentId;
@@ -26,7 +26,7 @@ impl GuestFile {
     /// Returns the addresses of this disk on a host of a segment.
     pub fn addresses(&self, segment: Option<SegmentPaths<'_>>) -> Vec<String> {
         if !self.path.starts_with('/') {
-            return if self.is_remote { self.network_addresses() } else { Vec::new() };
+            return if self.is_remote { self.network_addresses(segment.map(|(id, _)| id)) } else { Vec::new() };
         }
         let mut addresses = Vec::from_iter(self.path_on_server());
         if let Some((segment, placement)) = segment
@@ -59,7 +59,7 @@ impl GuestFile {
         })
     }
 
-    fn network_addresses(&self) -> Vec<String> {
+    fn network_addresses(&self, segment: Option<&SegmentId>) -> Vec<String> {
         let mut addresses = vec![self.path.clone()];
         if let Some((volume, pool)) = self.path.split_once(POOL) {
             // The pool is named "NAME (rbd WORD...)". One of these words is Ceph's pool, and the others are monitors.
@@ -74,6 +74,7 @@ impl GuestFile {
                 addresses.push(format!("iscsi:{lun}"));
             }
         } else if let Some((image, monitors)) = self.path.rsplit_once(CEPH) {
+            addresses.extend(segment.map(|segment| format!("{image} in {segment}")));
             // The path of Ceph's configuration file follows the monitors.
             let monitors = monitors.split('/').next().unwrap_or_default().split(',');
             addresses.extend(monitors.filter(|monitor| !monitor.is_empty()).map(|monitor| rbd_address(image, monitor)));
@@ -133,6 +134,7 @@ mod tests {
         for other in ["rbd:vms/db at mon3", "rbd:vms/web at mon2:6789", "db in the pool images (rbd mon2 other)"] {
             assert!(!same(image, other), "{other}");
         }
+        assert!(is_same(&disk(image, "", true), &disk("rbd:vms/db at /etc/ceph/ceph.conf", "", true), "a"));
         assert!(same("iqn.a:b/1 on the iscsi server one:3260", "iqn.a:b/1 on the iscsi server two:3260"));
         assert!(!same("db on the nbd server one:10809", "db on the nbd server two:10809"));
     }

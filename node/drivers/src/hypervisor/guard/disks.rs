@@ -1,6 +1,6 @@
 //! The start guard's question about disks: which ones a definition would write, and the list that answers without a quorum.
 //!
-//! Nothing here calls libvirt, resolves a name, or looks into a file server's mount.
+//! Nothing here calls libvirt, or looks into a file server's mount.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use quorumfence_machine::{DiskList, DiskQuestion, DiskWriter, GuestFile, HostDisks, InstanceId};
 use serde::{Deserialize, Serialize};
 
-use super::{GuardFiles, write_durably};
+use super::{GuardFiles, server_names, write_durably};
 use crate::hypervisor::mounts::Mounts;
 use crate::hypervisor::needs::{self, HostView, Pool};
 use crate::hypervisor::{definition, xml};
@@ -84,7 +84,8 @@ impl GuardFiles {
             disk.is_remote |= host.mounts.is_mounted_on_demand(Path::new(&disk.path));
         }
         let links = Vec::from_iter(disks.iter().flat_map(|disk| self.other_names(disk)));
-        disks.extend(links);
+        let spellings = server_names::other_spellings(&disks, server_names::resolve);
+        disks.extend(links.into_iter().chain(spellings));
         disks
     }
 

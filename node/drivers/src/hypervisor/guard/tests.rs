@@ -210,7 +210,7 @@ fn with_listed_disks(location: Location) -> Host {
     host
 }
 
-const LUN: &str = "<disk><source protocol='nbd' name='lun'><host name='192.0.2.9'/></source></disk>";
+const LUN: &str = "<disk><source protocol='iscsi' name='iqn.a:b/1'><host name='192.0.2.9'/></source></disk>";
 
 fn file(path: &str, mark: &str) -> String {
     format!("<disk><source file='{path}'/>{mark}</disk>")
