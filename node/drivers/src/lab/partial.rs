@@ -74,7 +74,8 @@ impl Laboratory {
 pub(super) fn add_record_facts(domain: &mut Domain) {
     if !domain.definition.is_empty() {
         let uplinks = [(BRIDGE.into(), Uplink::External)].into();
-        let facts = RecordFacts { fingerprint: domain.details.digest, uplinks, ..RecordFacts::default() };
+        let known = domain.details.notes.record.take().unwrap_or_default();
+        let facts = RecordFacts { fingerprint: domain.details.digest, uplinks, ..*known };
         *domain.details.notes.record = Some(Box::new(facts));
     }
 }

@@ -444,7 +444,7 @@ impl World {
         let is_away =
             |(id, _): &(&InstanceId, &Domain)| !machine.incoming.contains_key(id) && !starting.contains_key(id);
         let departed = machine.departed.iter().filter(is_away).map(|(_, domain)| domain);
-        let incoming = machine.incoming.values().map(in_state(InstanceState::Moving));
+        let incoming = machine.incoming.values().map(|domain| machine.listed_as_incoming(domain));
         let departed = departed.map(in_state(InstanceState::Migrated));
         let starting = starting.values().copied().map(in_state(InstanceState::Moving));
         let mut listed: Vec<Domain> =

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    DiskList, DiskQuestion, GuardTable, GuestDetails, HostId, InstanceId, InstanceState, Location, StartVerdict,
-    StateKind, TagChange, Token,
+    DiskList, DiskQuestion, GuardTable, GuestDetails, HostId, InstanceId, InstanceState, Location, RecordFacts,
+    StartVerdict, StateKind, TagChange, Token,
 };
 
 use super::versions::Tpm;
@@ -56,6 +56,20 @@ impl Machine {
                 listed.push(row);
             }
         }
+    }
+
+    /// Returns the row of a guest that a migration brings. An old definition on this host shows as its pending edits.
+    pub(super) fn listed_as_incoming(&self, domain: &Domain) -> Domain {
+        let mut row = Domain { state: InstanceState::Moving, ..domain.clone() };
+        let mut facts = RecordFacts { fingerprint: row.details.digest, ..RecordFacts::default() };
+        if let Some(old) = self.disk.definitions.get(&row.instance)
+            && old.details.exclusive_disks != row.details.exclusive_disks
+        {
+            facts.pending_edits = "disks".into();
+            facts.dormant_disks.clone_from(&old.details.exclusive_disks);
+        }
+        *row.details.notes.record = Some(Box::new(facts));
+        row
     }
 }
 

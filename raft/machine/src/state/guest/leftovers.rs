@@ -182,7 +182,29 @@ pub(in crate::state) fn store_report(
 pub(in crate::state) fn note_departure(state: &mut State, id: InstanceId, from: &HostId, order: Token) {
     let Some(guest) = state.instance(&id).filter(|_| state.guards_disks()) else { return };
     let Some(details) = guest.details.as_deref().filter(|details| details.disks_digest.is_some()) else { return };
-    let departure = Departure { order, recorded: RecordedDisks::of(details), comparison: Comparison::Open };
+    let recorded = RecordedDisks::of(details);
+    store_departure(state, id, from, Departure { order, recorded, comparison: Comparison::Open });
+}
+
+/// Notes that a live migration is bringing a guest to a host, which may run it before it is heard again.
+///
+/// The listing gives the disks to compare with, because it also has those of an old definition on that host. They are
+/// all that is left if the migration fails.
+fn note_incoming(state: &mut State, host: &HostId, listed: &InstanceReport) {
+    let Some(guest) = state.instance(&listed.id).filter(|guest| guest.ha_enabled && guest.owner != *host) else {
+        return;
+    };
+    let (Some(stored), Some(details)) = (guest.details.as_deref(), listed.details.as_deref()) else { return };
+    let has_recorded_disks = details.disks_digest.is_some() && details.disks_digest == stored.disks_digest;
+    if has_recorded_disks && details.record().is_some() {
+        let order = Token(state.last_entry());
+        let recorded = RecordedDisks::of(details);
+        store_departure(state, listed.id, host, Departure { order, recorded, comparison: Comparison::Open });
+    }
+}
+
+fn store_departure(state: &mut State, id: InstanceId, from: &HostId, departure: Departure) {
+    let Some(guest) = state.instance(&id) else { return };
     let (owner, owned_since) = (guest.owner.clone(), guest.token);
     state.edit_definitions(from, |row| {
         let earlier = row.departures.entry(id).or_insert_with(|| departure.clone());
@@ -244,8 +266,13 @@ pub(in crate::state) fn compare(state: &mut State, host: &HostId, report: &Agent
         }
         // It has arrived by a migration that its owner has not confirmed, and may end here without that.
         let is_unordered = |guest: &Instance| guest.assignment().is_none_or(|order| order.host != *host);
-        if listed.state == InstanceState::Running && state.instance(&listed.id).is_some_and(is_unordered) {
+        if !state.instance(&listed.id).is_some_and(is_unordered) {
+            continue;
+        }
+        if listed.state == InstanceState::Running {
             target_lost(state, listed.id, host);
+        } else if listed.state == InstanceState::Moving {
+            note_incoming(state, host, listed);
         }
     }
     for (former_host, id, comparison) in changed_departures(state, host, report) {

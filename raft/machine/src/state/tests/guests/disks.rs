@@ -11,7 +11,7 @@ use crate::command::Verdict;
 use crate::definitions::{Comparison, DefinitionPatch, DefinitionReport, SnapshotRecords};
 use crate::event::Event;
 use crate::findings::FindingChange;
-use crate::guest::GuestEvent;
+use crate::guest::{GuestEvent, RecordFacts};
 use crate::health::protection::Code;
 use crate::lifecycle::StopKind;
 use crate::location::PolicyChange;
@@ -258,6 +258,21 @@ fn a_guest_that_ends_on_other_disks_before_its_migration_is_confirmed_needs_a_pe
     assert!(conflict(&rig).unwrap().contains("it last ran on host2, on other disks"));
     accept_stale_record(&mut rig);
     assert_eq!(conflict(&rig), None);
+}
+
+#[test]
+fn a_host_that_was_last_heard_during_a_migration_has_newer_disks_unless_they_are_its_old_ones() {
+    for (left_there, expected) in [("overlay", Some([disk("overlay").path].into())), ("old", None)] {
+        let mut rig = site_on_base();
+        let mut incoming = on_disk(2, InstanceState::Moving, "base");
+        let edits =
+            RecordFacts { pending_edits: "disks".into(), dormant_disks: vec![disk("old")], ..Default::default() };
+        *Arc::make_mut(incoming.instances[0].details.as_mut().unwrap()).notes.record = Some(Box::new(edits));
+        send(&mut rig, 2, incoming);
+        rig.fence(1);
+        send(&mut rig, 2, on_disk(2, InstanceState::Crashed, left_there));
+        assert_eq!(other_paths(&rig, 2), expected);
+    }
 }
 
 #[test]
