@@ -42,6 +42,8 @@ pub struct DesiredStateView {
     pub why: String,
     /// The last sign that it worked. Null unless it should run and does not.
     pub down_since: Option<String>,
+    /// What has happened to it. Null unless it is down.
+    pub down_because: Option<String>,
     /// Null unless it is down.
     pub next_step: Option<String>,
     /// Null if the step waits for something other than a time.
@@ -58,6 +60,7 @@ impl From<pb::DesiredStateReport> for DesiredStateView {
             since: time(report.since_ms),
             why: report.why,
             down_since: report.down_since_ms.map(time),
+            down_because: Some(report.down_because).filter(|cause| !cause.is_empty()),
             next_step: Some(report.next_step).filter(|step| !step.is_empty()),
             next_step_at: report.next_step_ms.map(time),
             next_step_in: report.next_step_ms.map(|at| Millis(at) - Millis(report.now_ms)),
@@ -110,6 +113,7 @@ impl GuestView {
         if let Some(desired) = &self.desired {
             let mut own = vec![("should be", desired.description())];
             own.extend(desired.down_since.clone().map(|since| ("down since", since)));
+            own.extend(desired.down_because.clone().map(|cause| ("down because", cause)));
             own.extend(desired.next_step_text().map(|step| ("next step", step)));
             let after_state = lines.iter().position(|(name, _)| *name == "state").map_or(0, |line| line + 1);
             lines.splice(after_state..after_state, own);

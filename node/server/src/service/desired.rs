@@ -40,6 +40,7 @@ pub(crate) fn report(protection: &Protection, id: InstanceId) -> Option<pb::Desi
         since_ms: report.since.0,
         why: report.why.into(),
         down_since_ms: report.down_since.map(|since| since.0),
+        down_because: report.down_because,
         next_step: report.next_step,
         next_step_ms: report.next_step_in.map(|wait| now.saturating_add(wait.0)),
         now_ms: now,

@@ -83,7 +83,7 @@ fn a_guest_that_is_killed_while_its_agent_is_dead_is_down() {
     site.start(2, "transient", &guest("transient", ""));
     site.start(2, "survivor", &guest("survivor", ""));
     site.sh(2, "virsh undefine transient");
-    site.wait_for_table(2, "survivor");
+    until(|| site.run("instance show transient"), |shown| !shown.contains("persistent"));
 
     site.host(2).freeze_command().unwrap();
     site.sh(2, "kill $(cat /run/libvirt/qemu/persistent.pid); kill -KILL $(cat /run/libvirt/qemu/transient.pid)");

@@ -31,6 +31,8 @@ pub struct DesiredStateReport {
     pub why: &'static str,
     /// The last sign that it worked, while it should run and does not.
     pub down_since: Option<WallMillis>,
+    /// What has happened to it, as a clause that can follow "because"; empty unless it is down.
+    pub down_because: String,
     /// What happens next while it is down or saved; empty otherwise.
     pub next_step: String,
     /// The time until then, if the step has one.
@@ -54,6 +56,7 @@ impl State {
             since: desired.since,
             why: describe_intent(desired.intent),
             down_since: desired.outage.as_ref().map(|outage| outage.began).filter(|began| began.0 > 0),
+            down_because: desired.outage.as_ref().map(describe_outage).unwrap_or_default(),
             next_step,
             next_step_in: at.map(|at| at.since(clock)),
         })
@@ -194,7 +197,7 @@ impl State {
     pub(super) fn why_server_is_down_in(&self, host: &Host, id: InstanceId, outage: &GuestOutage) -> String {
         if outage.cause == OutageCause::Unexplained {
             return format!(
-                "has ended on {} while libvirt restarted, so nothing shows whether somebody wanted that",
+                "has ended on {} while libvirt or the agent was not running, so nothing shows whether somebody wanted that",
                 host.id
             );
         }
@@ -233,6 +236,10 @@ impl State {
         // The record of a server that its user has stopped is dropped as soon as Nova's list confirms that.
         is_about_to_start || servers::is_left_alone(ending) || self.is_restarting_server(host, id)
     }
+}
+
+fn describe_outage(outage: &GuestOutage) -> String {
+    if outage.attempts.failing_since.is_some() { "its start fails".into() } else { outage.cause.to_string() }
 }
 
 fn describe_intent(intent: Intent) -> &'static str {

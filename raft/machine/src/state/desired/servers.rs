@@ -8,7 +8,7 @@
 //! | It runs. | says that it should run |
 //! | It has crashed. | has an outage |
 //! | It has ended with its host's announced shutdown, or with a boot that needs no fence. | has an outage, and is restarted |
-//! | It has ended while libvirt restarted, which forgets why. | has an outage, and is left to a person |
+//! | It has ended while libvirt or the agent did not run, so nothing says why. | has an outage, and is left to a person |
 //! | It has ended otherwise: its user has stopped, moved or deleted it. | is dropped |
 //!
 //! A fence hands all servers of its host over to the evacuation, which keeps its own list of those that are down.

@@ -49,6 +49,7 @@ pub(super) fn desired_facts(snapshot: &Snapshot, id: InstanceId) -> Vec<(&'stati
     let desired = DesiredStateView::from(report);
     let mut facts = vec![("Should be", text(desired.description()))];
     facts.extend(desired.down_since.as_ref().map(|since| ("Down since", Tone::Bad.cell(since))));
+    facts.extend(desired.down_because.clone().map(|cause| ("Down because", text(cause))));
     facts.extend(desired.next_step_text().map(|step| ("Next step", text(step))));
     facts.extend(leftovers.map(|hosts| ("Also defined on", text(hosts))));
     facts
