@@ -105,6 +105,13 @@ impl State {
         self.occupies_owner(guest) && self.desired.get(&guest.id).is_none_or(DesiredState::should_run)
     }
 
+    /// Returns whether an operator has stopped a guest, and the log has not seen that run end. After the end, somebody
+    /// may have started the guest again unheard.
+    pub(super) fn was_stopped_in_last_run(&self, id: InstanceId) -> bool {
+        let Some(desired) = self.desired.get(&id) else { return false };
+        desired.intent == Intent::StopRequested && desired.seen == InstanceState::Running
+    }
+
     /// Returns whether a guest has no process, so that it moves offline.
     pub fn is_at_rest(&self, guest: &Instance) -> bool {
         // libvirt shows a failed start like a crash. Only a desired state remembers what such a guest is to do after a move.

@@ -109,6 +109,15 @@ pub(super) fn wait_for_target(state: &mut State, id: InstanceId, fence: Token) {
     }
 }
 
+/// Ends a recovery that has no start in flight, and leaves its guest stopped.
+pub(super) fn cancel(state: &mut State, at: LogIndex, id: InstanceId) -> Option<Event> {
+    let guest = state.instances.get_mut(&id)?;
+    let fence = guest.recovery.take()?.fence;
+    guest.state = InstanceState::Stopped;
+    guest.token = Token(at);
+    finished_event(state, fence)
+}
+
 /// Applies the leader's plan for the guests of one fence. Each move assigns a guest to a target, or parks it.
 pub(super) fn plan(state: &mut State, at: LogIndex, fence: Token, moves: &[Move]) -> Effect {
     if !has_proof(state, fence) {

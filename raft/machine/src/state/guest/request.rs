@@ -259,10 +259,7 @@ fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: 
         guest.tracking.refused_by.clear();
         recovery::wait_for_target(state, id, fence);
     } else if is_to_stay_down && guest.recovery.is_some() {
-        guest.state = InstanceState::Stopped;
-        guest.recovery = None;
-        guest.token = Token(at);
-        events.extend(recovery::finished_event(state, fence));
+        events.extend(recovery::cancel(state, at, id));
     } else if action.wants_stopped() && !guest.ha_enabled {
         guest.state = InstanceState::Stopped;
     }

@@ -24,7 +24,7 @@ use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::InstanceState;
 use crate::state::instance::transfer;
 use crate::state::recovery::locate::{confirmed_host, is_boot_over, may_run_on};
-use crate::state::recovery::wait_for_target;
+use crate::state::recovery::{cancel, wait_for_target};
 use crate::state::{Death, Host, HostState, State, guest};
 use crate::token::LogIndex;
 
@@ -228,6 +228,7 @@ fn apply_resolutions(state: &mut State, at: LogIndex, resolved: Vec<(InstanceId,
 
 /// Gives a guest to the host that it died with, and then treats it like that host's own guests.
 fn recover_from_dead_host(state: &mut State, at: LogIndex, id: InstanceId, death: &Death) -> Vec<Event> {
+    let stays_stopped = state.was_stopped_in_last_run(id);
     let mut events = Vec::from_iter(transfer(state, at, id, death.host.clone()));
     // The migration may not have finished, so what the host has on disk may be from an earlier stay of the guest. The
     // transfer clears this mark, and so has to come first.
@@ -238,10 +239,12 @@ fn recover_from_dead_host(state: &mut State, at: LogIndex, id: InstanceId, death
         *guest.tracking.died_on_arrival = guest.details.is_some();
     }
 
-    if death.fence != NO_FENCE {
-        wait_for_target(state, id, death.fence);
-    } else if let Some(DeadBoot { fence: later_fence, .. }) = DeadBoot::of_fenced(state, &death.host) {
-        wait_for_target(state, id, later_fence);
+    let later_fence = DeadBoot::of_fenced(state, &death.host).map(|dead| dead.fence);
+    if let Some(fence) = Some(death.fence).filter(|fence| *fence != NO_FENCE).or(later_fence) {
+        wait_for_target(state, id, fence);
+        if stays_stopped {
+            events.extend(cancel(state, at, id));
+        }
     } else {
         // Without a fence the guest may not start elsewhere. The host has only rebooted, so the guest restarts there.
         events.extend(guest::restart_arrived_guest(state, at, id));
