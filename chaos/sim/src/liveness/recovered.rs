@@ -73,6 +73,8 @@ struct Instance {
     stopped_by_request: bool,
     /// That request is open. A start that was ordered before it does not undo it.
     is_stop_open: bool,
+    /// The owner that has yet to carry that request out. Until then, no start or migration by hand undoes it either.
+    stop_waits_for: Option<HostId>,
     /// Other hands or a request had stopped it before its last start.
     was_stopped_on_purpose: bool,
     /// It crashed, the log has said that no restart follows, and it has not started since.
@@ -177,7 +179,7 @@ impl Recovered {
         row.was_left_down = row.is_left_down;
         row.was_stopped_on_purpose = row.ended_by_hand || row.stopped_by_request;
         row.ended_by_hand = false;
-        row.stopped_by_request = is_ordered && row.is_stop_open;
+        row.stopped_by_request = (is_ordered && row.is_stop_open) || row.stop_waits_for.is_some();
         row.is_left_down = false;
     }
 
@@ -191,7 +193,28 @@ impl Recovered {
         }
     }
 
+    /// The log drops an open stop when the guest changes hands, and when its owner's boot ends.
+    fn follow_open_stops(&mut self, event: &Event) {
+        if let Event::HostFenced { host, .. } | Event::HostAdmitted { host, .. } = event {
+            for row in self.instances.values_mut() {
+                row.stop_waits_for.take_if(|owner| owner == host);
+            }
+        } else if let Event::InstanceMoved { instance, .. } = event {
+            self.instances.entry(*instance).or_default().stop_waits_for = None;
+        } else if let Event::InstanceChanged { instance, host, what } = event {
+            let row = self.instances.entry(*instance).or_default();
+            if let GuestEvent::Requested(action) = what
+                && let Some(is_to_run) = action.power()
+            {
+                row.stop_waits_for = (!is_to_run).then(|| host.clone());
+            } else if let GuestEvent::Done(_) | GuestEvent::Failed(_) = what {
+                row.stop_waits_for = None;
+            }
+        }
+    }
+
     fn take(&mut self, event: &Event) {
+        self.follow_open_stops(event);
         if let Event::InstanceRegistered { instance, name, .. } = event {
             self.names.insert(name.clone(), *instance);
         }

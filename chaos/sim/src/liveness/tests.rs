@@ -1,6 +1,7 @@
 use quorumfence_drivers::lab::Versions;
 use quorumfence_machine::{
-    ControllerId, Destination, Driver, Finding, LogIndex, NoticeKind, Outcome, Parking, Segment, Settings, Verdict,
+    ControllerId, Destination, Driver, Finding, GuestAction, GuestEvent, LogIndex, NoticeKind, Outcome, Parking,
+    Segment, Settings, Verdict,
 };
 
 use super::*;
@@ -190,6 +191,19 @@ fn what_was_moved_to_a_host_that_died_before_the_log_knew_need_not_return() {
     assert_violation::<Recovered>(&goes_on(by_c.entry(12, vec![at_c])), gives_a);
     let back = moved.ended(1, "b").started(1, "a", None).at(12_000).ended(1, "a");
     assert_violation::<Recovered>(&fence_b(back), "runs nowhere in the end and is not parked; the log gives it to a");
+}
+
+#[test]
+fn a_start_by_hand_undoes_a_stop_only_once_that_is_carried_out() {
+    let changed = |what| vec![Event::InstanceChanged { instance: instance(1), host: host("a"), what }];
+    let runs_again_and_dies = |scenario: Scenario| {
+        let scenario = scenario.started(1, "a", None).power_off("a", Cause::Outside).entry(20, vec![lost("a")]);
+        the_end(scenario.entry(21, vec![decided("a", 21)]).entry(22, vec![fenced("a", 21, off_proof())]))
+    };
+    let asked = before().entry(5, changed(GuestEvent::Requested(GuestAction::Shutdown))).ended(1, "a");
+    assert_holds::<Recovered>(&runs_again_and_dies(asked.clone()));
+    let done = asked.entry(6, changed(GuestEvent::Done(GuestAction::Shutdown)));
+    assert_violation::<Recovered>(&runs_again_and_dies(done), "runs nowhere in the end and is not parked");
 }
 
 #[test]
