@@ -236,14 +236,14 @@ impl NeverForgotten {
                     }
                 }
             }
-            Event::InstanceChanged { instance, what, .. } => self.take_request(*instance, what),
+            Event::InstanceChanged { instance, host, what } => self.take_request(*instance, host, what),
             _ => {}
         }
     }
 
     /// Follows operators' commands, which the cluster has acknowledged once they are in its log.
     #[expect(clippy::wildcard_enum_match_arm, reason = "most events are no commands")]
-    fn take_request(&mut self, id: InstanceId, what: &GuestEvent) {
+    fn take_request(&mut self, id: InstanceId, owner: &HostId, what: &GuestEvent) {
         let guest = self.guests.entry(id).or_default();
         let is_home_fenced = guest.home.as_ref().is_some_and(|home| self.fleet.standing(home) == Standing::Fenced);
         match what {
@@ -261,7 +261,13 @@ impl NeverForgotten {
             }
             GuestEvent::Failed(_) => guest.intent = guest.before_start.take().unwrap_or(guest.intent),
             GuestEvent::Requested(action) if action.power() == Some(false) => guest.intent = Intent::Either,
-            GuestEvent::Done(action) if action.power() == Some(false) => self.stopped(id),
+            GuestEvent::Done(action) if action.power() == Some(false) => {
+                if guest.runs_on.is_empty() {
+                    // A stop during a recovery leaves the guest with its former owner, whose next boot may autostart it.
+                    guest.home = Some(owner.clone());
+                }
+                self.stopped(id);
+            }
             GuestEvent::Forgotten(_) => guest.intent = Intent::Either,
             _ => {}
         }
