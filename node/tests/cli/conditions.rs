@@ -223,7 +223,7 @@ fn arm_names_the_guests_that_wait_on_a_host_that_rebooted_meanwhile() {
     write(&site.lab.path("host1/agent.d/rebooted.toml"), &format!("hypervisor = \"test://{}\"\n", node.display()));
     write(&site.lab.path("host1.boot"), "31111111-1111-1111-1111-111111111111");
     site.lab.start(&words("agent run --config host1/agent.toml"), "rebooted");
-    site.shows("status", "'restart when armed' is pending on host1");
+    site.shows("status", "test is down: it ended when host1 shut down or rebooted");
     site.shows("status", "The cluster is disarmed, so it restarts nothing. Run 'quorumfence arm --reason outage'");
     assert_eq!((site.check(), site.arming_sets_off()), (4, on_host1("restart")));
 }
