@@ -74,6 +74,11 @@ impl DesiredStateView {
         format!("{} since {}, because {}", self.state, self.since, self.why)
     }
 
+    /// Scripts search the list of guests for "running" and "stopped", which must go on matching only the present state.
+    fn on_or_off(&self) -> &'static str {
+        if self.state == "running" { "on" } else { "off" }
+    }
+
     /// Returns the next step with its time.
     pub fn next_step_text(&self) -> Option<String> {
         let step = self.next_step.as_ref()?;
@@ -149,7 +154,7 @@ impl Listed for GuestView {
         column::<7>(),
         column::<8>(),
         column::<9>(),
-        Column::new("SHOULD BE", |guest| dash(guest.desired.as_ref().map(|desired| desired.state))),
+        Column::new("SHOULD BE", |guest| dash(guest.desired.as_ref().map(DesiredStateView::on_or_off))),
         Column::wide("SINCE", |guest| dash(guest.desired.as_ref().map(|desired| &desired.since))),
         Column::wide("BECAUSE", |guest| dash(guest.desired.as_ref().map(|desired| &desired.why))),
         Column::new("NEXT STEP", |guest| dash(guest.desired.as_ref().and_then(DesiredStateView::next_step_text))),
