@@ -94,7 +94,7 @@ impl State {
             NextStep::Wait(StartHold::Move(to, until)) => {
                 return (format!("it moves to {to} and starts there, or else {host} tries again"), Some(until));
             }
-            NextStep::Wait(StartHold::OtherCopy) => "it starts when no other host can be running it".into(),
+            NextStep::Wait(StartHold::OtherCopy) => "it starts when no other host can have a copy of it".into(),
             NextStep::Wait(StartHold::Disarmed) => "it starts when the cluster is armed".into(),
             NextStep::Wait(StartHold::Maintenance) => format!("it starts when the maintenance of {host} ends"),
             NextStep::Wait(StartHold::StartOrder) => self.why_held(guest).unwrap_or_default(),
