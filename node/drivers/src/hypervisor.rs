@@ -11,6 +11,7 @@ pub mod describe;
 pub mod guard;
 pub mod host_dependencies;
 pub mod libvirt;
+mod links;
 pub mod metadata;
 pub mod mounts;
 pub mod needs;

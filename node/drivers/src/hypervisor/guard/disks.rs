@@ -1,6 +1,6 @@
 //! The start guard's question about disks: which ones a definition would write, and the list that answers without a quorum.
 //!
-//! Nothing here calls libvirt, or looks into a file server's mount.
+//! Nothing here calls libvirt, or waits for a file server that is down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{GuardFiles, server_names, write_durably};
 use crate::hypervisor::mounts::Mounts;
 use crate::hypervisor::needs::{self, HostView, Pool};
-use crate::hypervisor::{definition, xml};
+use crate::hypervisor::{definition, links, xml};
 
 /// The hook sends this in place of a guest's UUID, and then a [`DiskQuestion`] in JSON.
 pub const DISK_QUESTION: InstanceId = InstanceId([0; 16]);
@@ -83,6 +83,7 @@ impl GuardFiles {
             // QEMU is about to have it mounted, and only file servers are mounted on demand.
             disk.is_remote |= host.mounts.is_mounted_on_demand(Path::new(&disk.path));
         }
+        disks.extend(links::targets_promptly(&disks, &host.mounts));
         let links = Vec::from_iter(disks.iter().flat_map(|disk| self.other_names(disk)));
         let spellings = server_names::other_spellings(&disks, server_names::resolve);
         disks.extend(links.into_iter().chain(spellings));

@@ -1,4 +1,4 @@
-//! Makes the records of this host's guests, with what only the host knows: backing chains and uplinks.
+//! Makes the records of this host's guests, with what only the host knows: links, backing chains and uplinks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -14,6 +14,7 @@ use super::networks::{self, Networks};
 use super::session::ConnectionManager;
 use super::{Failure, lock};
 use crate::hypervisor::describe::{Migratable, describe_with, fingerprint};
+use crate::hypervisor::links::LinkReader;
 use crate::hypervisor::needs::HostView;
 use crate::order::Domain;
 use crate::single_flight::SingleFlight;
@@ -27,6 +28,7 @@ pub(super) struct RecordReader {
     /// Each with the fingerprint of the plain definitions that it belongs to.
     forms: Mutex<BTreeMap<InstanceId, (u64, Migratable)>>,
     chains: ChainReader,
+    links: LinkReader,
     listing: SingleFlight<(), Option<Networks>>,
     networks: Mutex<Networks>,
 }
@@ -37,6 +39,7 @@ impl RecordReader {
             link: Arc::new(ConnectionManager::new(uri, Arc::default())),
             forms: Mutex::default(),
             chains: ChainReader::new(uri),
+            links: LinkReader::default(),
             listing: SingleFlight::default(),
             networks: Mutex::default(),
         }
@@ -73,6 +76,7 @@ impl RecordReader {
     /// Completes the records of an inventory. Returns the networks of its guests whose uplink has no carrier.
     pub(super) async fn complete(&self, domains: &mut [Domain], host: &HostView) -> BTreeSet<String> {
         lock(&self.forms).retain(|id, _| domains.binary_search_by_key(id, |domain| domain.instance).is_ok());
+        self.links.add_to(domains, &host.mounts, WAIT).await;
         let is_stopped = |domain: &&mut Domain| {
             domain.details.record().is_some_and(|facts| facts.origin == RecordOrigin::Persistent)
         };
