@@ -14,6 +14,15 @@ esac
 # The agent writes its table once the cluster has been armed. This file stays when the package is removed.
 [ -e "$data_dir/guard.json" ] && [ -e "$program" ] || exit 0
 
+# After a start the program only removes marks, and most hosts have none.
+if [ "$2" = started ]; then
+    has_marks=no
+    for mark in /run/quorumfence-guard/migrated.* /run/quorumfence-guard/deferred.*; do
+        [ ! -e "$mark" ] || has_marks=yes
+    done
+    [ "$has_marks" = yes ] || exit 0
+fi
+
 umask 022
 definition=$(cat)
 if [ "$2" = migrate ]; then
