@@ -71,10 +71,10 @@ impl From<pb::DesiredStateReport> for DesiredStateView {
 impl DesiredStateView {
     /// Returns the desired state with its cause and its time.
     pub fn description(&self) -> String {
-        format!("{} since {}, because {}", self.state, self.since, self.why)
+        format!("{} since {}, because {}", self.on_or_off(), self.since, self.why)
     }
 
-    /// Scripts search the list of guests for "running" and "stopped", which must go on matching only the present state.
+    /// Scripts search our output for "running" and "stopped", which must go on matching only the present state.
     fn on_or_off(&self) -> &'static str {
         if self.state == "running" { "on" } else { "off" }
     }
