@@ -226,6 +226,16 @@ impl Site {
         self.run("event list").matches(words).count()
     }
 
+    /// Returns what an agent has kept of a transient guest.
+    pub(crate) fn kept_transient(&self, host: u8, name: &str) -> String {
+        let file = format!("agent/transient/{}.json", self.show(name)["id"].as_str().unwrap());
+        std::fs::read_to_string(self.host(host).directory().join(file)).unwrap_or_default()
+    }
+
+    pub(crate) fn wait_until_transient(&self, host: u8, name: &str) {
+        until(|| self.kept_transient(host, name), |kept| !kept.is_empty());
+    }
+
     pub(crate) fn stop_libvirtd(&self, host: u8) {
         self.sh(host, "kill $(cat /run/libvirtd.pid)");
         until(|| self.host(host).directory().join("run/libvirtd.pid").exists(), |runs| !runs);

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
-    Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Outcome, StartChecks, StorageReport,
+    BootId, Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Outcome, StartChecks, StorageReport,
 };
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -55,6 +55,7 @@ mod operations;
 mod pools;
 mod reader;
 mod records;
+mod saved;
 mod secrets;
 mod session;
 mod snapshots;
@@ -64,6 +65,7 @@ mod start;
 mod start_check;
 mod state;
 mod tags;
+mod transient;
 mod upkeep;
 
 use aside::DefinedAgain;
@@ -85,6 +87,7 @@ use stamp::DirectoryTimes;
 use start::Start;
 pub use start_check::TargetChecker;
 use tags::TagMemory;
+use transient::TransientGuests;
 use upkeep::Upkeep;
 
 /// Most libvirt calls at a time, hung ones included. Four hung calls mean that libvirt is gone: the fifth is `Busy`.
@@ -108,6 +111,7 @@ pub struct Libvirt {
     records: Option<Arc<RecordReader>>,
     reader: Option<Arc<GuestReader>>,
     tags: Option<Arc<TagMemory>>,
+    transient: Option<Arc<TransientGuests>>,
     /// Held by a migration while libvirt lacks its guest's snapshot records.
     moving_records: Arc<Mutex<()>>,
     defined_again: Arc<DefinedAgain>,
@@ -177,6 +181,7 @@ impl Libvirt {
             records,
             reader: reader.map(Arc::new),
             tags,
+            transient: None,
             moving_records: Arc::default(),
             defined_again: Arc::default(),
             systemd: Box::default(),
@@ -185,6 +190,12 @@ impl Libvirt {
             files,
             seen: Arc::new(Mutex::new(seen)),
         }
+    }
+
+    /// Tells a guarded driver the host's boot, so that it can report the transient guests of the boot before.
+    #[must_use]
+    pub fn in_boot(self, boot: BootId) -> Self {
+        Self { transient: self.files.clone().map(|files| Arc::new(TransientGuests::open(files, boot))), ..self }
     }
 
     /// Returns the starts that this driver has under way, which the start guard lets through.
@@ -311,14 +322,15 @@ impl Hypervisor for Libvirt {
         let table = lock(&self.seen).table.clone();
         let host_reader = Arc::clone(&self.host);
         let (reader, moving_records) = (self.reader.clone(), Arc::clone(&self.moving_records));
-        let arriving = lock(&self.seen).arriving.clone();
+        let (arriving, transient) = (lock(&self.seen).arriving.clone(), self.transient.clone());
         let list = move |session: &Session| {
             let mut host = host_reader.view(session, &pools, files.as_ref())?;
             host.details.monitors.errors.extend(pools_error);
             let (domains, definitions) = if let Some(files) = &files {
                 *host.details.restores_state = files.state_client().is_available();
+                let (table, transient) = (&table, transient.as_deref());
                 let upkeep =
-                    Upkeep { session, files, table: &table, arriving: &arriving, moving_records: &moving_records };
+                    Upkeep { session, files, table, transient, arriving: &arriving, moving_records: &moving_records };
                 upkeep.list(&host, reader.as_deref()).map(|(domains, definitions)| (domains, Some(definitions)))?
             } else {
                 let readings = inventory::list(session.connect(), &host, reader.as_deref())?;

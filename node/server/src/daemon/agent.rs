@@ -148,7 +148,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     let journal = Mutex::new(journal);
     tracing::info!(host = %config.host, %boot, "agent starts");
     let (link, remembered) = (TlsLink::new(identity.clone()), directory.clone());
-    let hypervisor = hypervisor(config)?;
+    let hypervisor = hypervisor(config, boot)?;
     let guard = guard_socket(config, &hypervisor);
     let start_counter = StartCounter::new(&config.data_dir);
     let monitors = monitors::configured(config, &hypervisor, start_counter.count(boot));
@@ -249,11 +249,11 @@ fn bmc_address(config: &config::Agent) -> quorumfence_node_core::agent::ReadBmcA
     })
 }
 
-fn hypervisor(config: &config::Agent) -> Result<HostHypervisor, Error> {
+fn hypervisor(config: &config::Agent, boot: BootId) -> Result<HostHypervisor, Error> {
     let Some(socket) = config.laboratory_hypervisor() else {
         let uri = &config.hypervisor;
         let libvirt = guard_files(config).map_or_else(|| Libvirt::new(uri), |files| Libvirt::guarded(uri, files));
-        return Ok(HostHypervisor::Libvirt(libvirt));
+        return Ok(HostHypervisor::Libvirt(libvirt.in_boot(boot)));
     };
     let opened = RemoteHypervisor::open(socket);
     let opened = opened.map_err(|source| Error::NoLaboratory { socket: socket.into(), source })?;

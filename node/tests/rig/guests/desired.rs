@@ -83,7 +83,7 @@ fn a_guest_that_is_killed_while_its_agent_is_dead_is_down() {
     site.start(2, "transient", &guest("transient", ""));
     site.start(2, "survivor", &guest("survivor", ""));
     site.sh(2, "virsh undefine transient");
-    until(|| site.run("instance show transient"), |shown| !shown.contains("persistent"));
+    site.wait_until_transient(2, "transient");
 
     site.host(2).freeze_command().unwrap();
     site.sh(2, "kill $(cat /run/libvirt/qemu/persistent.pid); kill -KILL $(cat /run/libvirt/qemu/transient.pid)");
@@ -97,4 +97,25 @@ fn a_guest_that_is_killed_while_its_agent_is_dead_is_down() {
 
     site.sh(2, "virsh destroy survivor");
     until(|| site.show("survivor"), |row| row["desired"]["state"] == "stopped");
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn whoever_discards_saved_memory_or_stops_a_crashed_guest_has_stopped_it() {
+    let site = Site::armed();
+    site.start(2, "saved", &guest("saved", ""));
+    site.start(2, "crashed", &guest("crashed", ""));
+    site.sh(2, "virsh managedsave saved");
+    let note =
+        site.host(2).directory().join(format!("agent/saved/{}.image", site.show("saved")["id"].as_str().unwrap()));
+    until(|| (note.exists(), site.show("saved")), |(is_noted, row)| *is_noted && row["state"] != "running");
+    assert_eq!(site.show("saved")["desired"]["state"], "running");
+    site.sh(2, "virsh managedsave-remove saved");
+    until(|| site.show("saved"), |row| row["desired"]["state"] == "stopped");
+
+    site.run("disarm --reason test");
+    site.sh(2, "kill -KILL $(cat /run/libvirt/qemu/crashed.pid)");
+    until(|| site.show("crashed"), |row| row["state"] == "crashed");
+    site.run("instance stop crashed --force");
+    until(|| site.show("crashed"), |row| row["state"] == "stopped" && row["desired"]["state"] == "stopped");
 }

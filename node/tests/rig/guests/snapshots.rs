@@ -45,6 +45,42 @@ fn a_host_that_resets_after_an_unreported_snapshot_has_its_guest_started_on_the_
     site.turns_green();
 }
 
+/// Makes db transient, and takes a snapshot of it that only its own agent sees.
+fn unheard_snapshot_of_transient_guest(site: &Site) {
+    site.start_writer("db", &file_disk(&site.image("db")));
+    site.sh(2, "virsh undefine db");
+    site.wait_until_transient(2, "db");
+    site.host(2).drop_packets("1-65535", false).unwrap();
+    site.sh(2, EXTERNAL);
+    until(|| site.kept_transient(2, "db"), |kept| kept.contains("db.s1"));
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn the_unreported_snapshot_of_a_transient_guest_needs_a_person_too() {
+    let site = Site::armed();
+    unheard_snapshot_of_transient_guest(&site);
+    site.kill(2);
+    site.runs_on("db", &[1, 3]);
+    site.boot(2);
+    site.says("finding list", &format!("its definition on host2 named {}", site.shared("db.s1")));
+    site.run("finding accept stale_record db --reason checked");
+    site.turns_green();
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_transient_guest_is_started_on_the_overlay_after_a_reset() {
+    let site = Site::armed();
+    unheard_snapshot_of_transient_guest(&site);
+    site.host(2).reset().unwrap();
+    until(|| site.events("runs on"), |starts| *starts > 0);
+    let host = site.runs_on("db", &[1, 2, 3]);
+    site.writes(host, "db", '2');
+    has(&site.sh(host, "virsh domblklist db"), &site.shared("db.s1"));
+    site.turns_green();
+}
+
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn records_follow_a_guest_on_opt_in_and_stay_when_its_migration_fails() {

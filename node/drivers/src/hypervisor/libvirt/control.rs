@@ -46,14 +46,15 @@ impl Libvirt {
         })
     }
 
-    fn shutdown(&self) -> Order {
+    /// Returns the order to stop a guest. One that has crashed is listed as stopped from then on.
+    fn stop_with(&self, stop: fn(&Session, InstanceId) -> Result<(), Failure>) -> Order {
         let seen = Arc::clone(&self.seen);
         Box::new(move |session, instance| {
             // A guest that has panicked may still have a process, and then it is not stopped.
             if operations::running(session.connect(), instance)?.is_none() {
                 lock(&seen).dismissed_crashes.insert(instance);
             }
-            operations::shutdown(session, instance)
+            stop(session, instance)
         })
     }
 
@@ -111,8 +112,8 @@ impl GuestControl for Libvirt {
             }
             Operation::WithSnapshots(_) => return Outcome::Refused(Refusal::Unsupported),
             Operation::Ping => Box::new(|session, instance| state::find(session.connect(), instance).map(drop)),
-            Operation::Shutdown => self.shutdown(),
-            Operation::Destroy => Box::new(|session, instance| operations::destroy(session, instance).map(drop)),
+            Operation::Shutdown => self.stop_with(operations::shutdown),
+            Operation::Destroy => self.stop_with(|session, instance| operations::destroy(session, instance).map(drop)),
             Operation::Tag(change) => {
                 let tags = self.tags.clone();
                 Box::new(move |session, instance| operations::tag(session, instance, &change, tags.as_deref()))

@@ -25,6 +25,14 @@ pub(super) struct Reading {
     pub(super) domain: Domain,
     /// Its definition carries snapshot records.
     pub(super) has_parcel: bool,
+    /// libvirt has an image of its memory, from which it would resume it.
+    pub(super) has_image: bool,
+}
+
+impl Reading {
+    pub(super) fn of(domain: Domain) -> Self {
+        Self { domain, has_parcel: false, has_image: false }
+    }
 }
 
 /// Lists every domain that libvirt knows, running or not, in the order of their UUIDs. Without a `reader`, each is read
@@ -52,10 +60,11 @@ pub(super) fn list(connect: &Connect, host: &HostView, reader: Option<&GuestRead
             Err(Failure::Refused(why)) => unreadable(&guest, &why)?,
             Err(failure) => return Err(failure),
         };
+        reading.has_image = saved.contains(&uuid);
         let domain = &mut reading.domain;
         (domain.autostart, domain.details.transient) = (autostart.contains(&uuid), transient.contains(&uuid));
         let has_no_process = matches!(domain.state, InstanceState::Stopped | InstanceState::Crashed);
-        domain.details.notes.is_paused |= has_no_process && saved.contains(&uuid);
+        domain.details.notes.is_paused |= has_no_process && reading.has_image;
         readings.push(reading);
     }
     readings.sort_by_key(|reading| reading.domain.instance);
@@ -126,7 +135,7 @@ pub(super) fn read(
         domain.details.add_problem(&one_line(&format!("its last tag cannot be written again: {failure}")));
         domain.details.notes.is_undecided = !domain.ha_enabled;
     }
-    Ok(Reading { domain, has_parcel: snapshots::has_parcel(live.as_ref().unwrap_or(&persistent)) })
+    Ok(Reading { has_parcel: snapshots::has_parcel(live.as_ref().unwrap_or(&persistent)), ..Reading::of(domain) })
 }
 
 /// Returns the row of a domain of which only the name and the state are known. Its memory of zero tells the controllers
@@ -153,5 +162,5 @@ fn unreadable(guest: &Guest, why: &str) -> Result<Reading, Failure> {
         ..GuestDetails::default()
     };
     let domain = Domain { memory_mib: guest.max_memory()?.div_ceil(1024), details, ..unread(guest)? };
-    Ok(Reading { domain, has_parcel: false })
+    Ok(Reading::of(domain))
 }

@@ -163,7 +163,7 @@ fn is_timeout(failure: &Failure) -> bool {
 /// Returns the row of a busy guest.
 fn as_last_read(guest: &Guest, last: Option<&(Option<u32>, Reading)>) -> Result<Reading, Failure> {
     let Some((process, last)) = last else {
-        return Ok(Reading { domain: inventory::unread(guest)?, has_parcel: false });
+        return Ok(Reading::of(inventory::unread(guest)?));
     };
     let mut domain = last.domain.clone();
     domain.state = state(guest)?;
@@ -171,7 +171,7 @@ fn as_last_read(guest: &Guest, last: Option<&(Option<u32>, Reading)>) -> Result<
     if domain.state == InstanceState::Running && !is_same_process {
         domain.state = InstanceState::Moving;
     }
-    Ok(Reading { domain, has_parcel: false })
+    Ok(Reading::of(domain))
 }
 
 /// Returns whether a call to the guest's QEMU has held its job lock for a while. Asking never waits.

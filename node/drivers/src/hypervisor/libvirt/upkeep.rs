@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
+use std::time::Instant;
 
 use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{GuardTable, InstanceId, InstanceState, Location};
@@ -20,7 +21,8 @@ use super::migration::has_job;
 use super::reader::GuestReader;
 use super::session::Session;
 use super::state::find;
-use super::{Failure, arrival, aside, libvirt_guests, snapshots};
+use super::transient::TransientGuests;
+use super::{Failure, arrival, aside, libvirt_guests, saved, snapshots};
 use crate::hypervisor::describe::one_line;
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::needs::HostView;
@@ -32,6 +34,7 @@ pub(super) struct Upkeep<'a> {
     pub(super) session: &'a Session,
     pub(super) files: &'a GuardFiles,
     pub(super) table: &'a GuardTable,
+    pub(super) transient: Option<&'a TransientGuests>,
     /// As in [`arrival::define_all`].
     pub(super) arriving: &'a BTreeMap<InstanceId, String>,
     /// A migration holds it while libvirt lacks its guest's snapshot records.
@@ -39,20 +42,25 @@ pub(super) struct Upkeep<'a> {
 }
 
 impl Upkeep<'_> {
-    /// Lists the host's guests, with those that are set aside.
+    /// Lists the host's guests, with those that are set aside, and transient ones of an earlier boot.
     pub(super) fn list(
         &self,
         host: &HostView,
         reader: Option<&GuestReader>,
     ) -> Result<(Vec<Domain>, DefinitionReport), Failure> {
         let connect = self.session.connect();
-        let (mut domains, with_parcels) = split(inventory::list(connect, host, reader)?);
+        let read = || {
+            let mut readings = inventory::list(connect, host, reader)?;
+            saved::notice_discarded(&mut readings, self.files);
+            Ok::<_, Failure>(split(readings))
+        };
+        let (mut domains, with_parcels) = read()?;
         // All of this comes before the report, which would make an old definition the cluster's.
         let mut has_changed = self.put_back_returned(&domains);
         has_changed |= arrival::define_all(self.session, &domains, self.table, self.arriving, self.files);
         let failures = self.settle_records(&domains, &with_parcels);
         if has_changed || !with_parcels.is_empty() {
-            (domains, _) = split(inventory::list(connect, host, reader)?);
+            (domains, _) = read()?;
         }
 
         for domain in &mut domains {
@@ -73,6 +81,9 @@ impl Upkeep<'_> {
         let listed = BTreeSet::from_iter(domains.iter().map(|domain| domain.instance));
         let set_aside = aside::guests(self.files).into_iter().filter(|id| !listed.contains(id));
         domains.extend(set_aside.filter_map(|id| aside::row(self.files, id, host)));
+        if let Some(transient) = self.transient {
+            domains.extend(transient.update(&domains, self.table, Instant::now()));
+        }
         domains.sort_by_key(|domain| domain.instance);
         Ok((domains, report))
     }
