@@ -67,3 +67,24 @@ fn a_guest_whose_source_dies_in_post_copy_is_recovered_and_the_source_is_admitte
     site.boot(1);
     site.wait_for_admission(1);
 }
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_whose_target_dies_in_post_copy_is_down_until_the_advice_is_followed() {
+    let site = connected(Site::armed());
+    site.start(1, "db", &linux(&site, "db", 1, ""));
+    wait_for_agent(&site, "db");
+    let slowly = "--bandwidth 1 --postcopy --postcopy-bandwidth 1";
+    site.sh(1, &format!("virsh migrate --live --p2p --unsafe {slowly} db qemu+tcp://host2/system >/dev/null 2>&1 &"));
+    until(|| site.sh(1, "virsh migrate-postcopy db 2>&1 || true"), |said| !said.contains("error"));
+    until(|| site.sh(2, "virsh domstate db --reason || true"), |said| said.contains("running (post-copy)"));
+    site.sh(2, &format!("kill -KILL {}", qemu(&site, 2, "db")));
+    until(
+        || site.attempt("status --check"),
+        |(code, said)| *code == 4 && said.contains("post-copy migration has failed"),
+    );
+    until(|| site.attempt("instance stop db --force"), |(code, _)| *code == 0);
+    site.run("instance start db");
+    until(|| site.sh(1, "virsh domtime db || true"), |said| said.starts_with("Time"));
+    site.turns_green();
+}

@@ -11,13 +11,16 @@ use virt::sys;
 use super::reader::GuestReader;
 use super::records::RecordReader;
 use super::session::Fault;
-use super::state::{is_saved, is_suspended, state, was_booted};
+use super::state::{has_failed_post_copy, is_saved, is_suspended, state, was_booted};
 use super::tags::TagMemory;
 use super::{Failure, snapshots};
 use crate::hypervisor::definition::PRIORITY_DEFAULT;
 use crate::hypervisor::describe::{describe, one_line};
 use crate::hypervisor::needs::HostView;
 use crate::order::Domain;
+
+const FAILED_POST_COPY: &str = "its post-copy migration has failed; if the target still has its copy, continue with 'virsh \
+    migrate --postcopy-resume', or else stop it with --force and start it";
 
 /// What was read of one domain.
 #[derive(Debug, Clone)]
@@ -65,6 +68,10 @@ pub(super) fn list(connect: &Connect, host: &HostView, reader: Option<&GuestRead
         (domain.autostart, domain.details.transient) = (autostart.contains(&uuid), transient.contains(&uuid));
         let has_no_process = matches!(domain.state, InstanceState::Stopped | InstanceState::Crashed);
         domain.details.notes.is_paused |= has_no_process && reading.has_image;
+        if domain.state == InstanceState::Moving && guest.state().is_ok_and(|(_, reason)| has_failed_post_copy(reason))
+        {
+            *domain.details.stall = FAILED_POST_COPY.into();
+        }
         readings.push(reading);
     }
     readings.sort_by_key(|reading| reading.domain.instance);

@@ -101,6 +101,12 @@ pub(super) fn is_in_post_copy(guest: &Guest) -> Result<bool, Failure> {
         || running.into_iter().any(|known| reason == DomainStateReason::Running(known.into()).into()))
 }
 
+/// Returns whether a domain's memory is split between two hosts that have lost each other. It then runs on neither.
+pub(super) fn has_failed_post_copy(reason: DomainStateReasonEnum) -> bool {
+    reason == DomainStateReason::Paused(DomainPausedReason::PostCopyFailed.into()).into()
+        || reason == DomainStateReason::Running(DomainRunningReason::PostCopyFailed.into()).into()
+}
+
 /// Returns whether a domain was booted or restored on this host, as opposed to migrated here.
 pub(super) fn was_booted(reason: DomainStateReasonEnum) -> bool {
     let here = [DomainRunningReason::Booted, DomainRunningReason::Restored, DomainRunningReason::FromSnapshot];

@@ -170,7 +170,12 @@ fn compare(state: &State, guest: &Instance, owner: &Host, desired: &mut DesiredS
 
     match guest.state {
         // libvirt lists a start like a migration. Until that has ended, it is not known whether the guest runs.
-        InstanceState::Running if facts.moving.contains(&guest.id) && guest.started_at <= Some(facts.list_at) => {}
+        InstanceState::Running if facts.moving.contains(&guest.id) && guest.started_at <= Some(facts.list_at) => {
+            // A migration that has failed for good is listed like that too.
+            if guest.details.as_ref().is_some_and(|details| !details.stall.is_empty()) {
+                judge_impairment(state, guest, desired);
+            }
+        }
         InstanceState::Running | InstanceState::Moving => {
             judge_run(state, guest, owner, facts, desired);
             judge_impairment(state, guest, desired);
