@@ -47,6 +47,7 @@
 //! | 6 | a second crash counts without a report of the run; a guest that waits to start prevents its host's removal |
 //! | 7 | guests' and servers' desired states, and the reconciler; every outage is an incident |
 //! | 7 | leftovers, stale records and snapshot records; short-lived guests leave no row |
+//! | 7 | a power-on is repeated; a host with disks that no witness can see is not fenced as frozen |
 
 mod change;
 mod guest;
@@ -176,6 +177,10 @@ impl Version {
     pub const KEEPS_DESIRED_STATES: Self = Self(7);
     /// From this one on the start guard asks about disks, and the log has leftovers and snapshot records.
     pub const GUARDS_DISKS: Self = Self(7);
+    /// From this one on a power-on that a device does not take is repeated.
+    pub(crate) const REPEATS_POWER_ON: Self = Self(7);
+    /// From this one on disks that no witness can see prevent the fence of a frozen host, and a guest's rest does not.
+    pub(crate) const DOUBTS_UNSEEN_DISKS: Self = Self(7);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

@@ -27,7 +27,9 @@ mod record;
 
 use std::collections::BTreeSet;
 
-pub(crate) use self::evidence::{affected_guests, is_resting, needs_fence, says_yes, writes_through_kernel};
+pub(crate) use self::evidence::{
+    affected_guests, has_unseen_disks, is_resting, needs_fence, says_yes, writes_through_kernel,
+};
 pub(crate) use self::readiness::{STOP_TIME_PER_GUEST, guests_to_recover, is_escalation_due, time_until_reaction};
 pub(crate) use self::record::updated;
 use super::placement::relocation;

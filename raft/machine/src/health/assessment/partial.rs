@@ -7,7 +7,7 @@ use crate::id::InstanceId;
 use crate::policy::TIMER_STOPPED_AFTER;
 use crate::policy::drain::{DrainStep, plan_drain};
 use crate::reaction::PartialFailure;
-use crate::state::reaction::{STOP_TIME_PER_GUEST, is_resting, needs_fence};
+use crate::state::reaction::{STOP_TIME_PER_GUEST, has_unseen_disks, is_resting, needs_fence};
 use crate::state::{Host, State};
 use crate::time::Millis;
 
@@ -44,7 +44,7 @@ pub fn assess_partial_failure(
     }
     let guests = Vec::from_iter(assessment.guests.iter().filter(|(_, guest)| guest.host == host.id));
     let mut rows = guests.iter().filter_map(|(id, _)| state.instance(id));
-    if let Some(guest) = rows.find(|guest| is_resting(state, guest, observations.clock)) {
+    if let Some(guest) = rows.find(|guest| is_resting(state, guest, failure, observations.clock)) {
         return PartialOutlook::Blocked(format!("{} was moved for such a failure within the last hour", guest.name));
     }
     let reaction_time = match failure {
@@ -116,6 +116,9 @@ fn after_freeze(
     }
     if readers < cluster.majority() {
         return Err("too few controllers have seen its BMC timer work".into());
+    }
+    if let Some(id) = host.agent.iter().flat_map(|agent| &agent.running).find(|id| has_unseen_disks(state, **id)) {
+        return Err(format!("no other host can see whether {} uses its disks", state.guest_name(id)));
     }
     let mut time = Millis::ZERO;
     for (_, forecast) in guests {

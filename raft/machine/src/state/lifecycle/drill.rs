@@ -352,6 +352,13 @@ pub(super) fn result(
             drill.not_before = clock.after(BMC_BOOT_PAUSE);
             store_drill(state, host, drill, Some(what))
         }
+        DrillPhase::On
+            if power::may_repeat_power_on(state, outcome)
+                && power::POWER_ON_PAUSE.times(drill.failed.into()) <= power::POWER_ON_TIME =>
+        {
+            drill.not_before = clock.after(power::POWER_ON_PAUSE);
+            store_drill(state, host, drill, None)
+        }
         DrillPhase::On if ends_attempts || drill.failed >= settings.attempts_per_level => {
             let why = match drill.failure {
                 Some(earlier_failure) if succeeded => earlier_failure,

@@ -21,14 +21,25 @@ use crate::command::Verdict;
 use crate::event::Event;
 use crate::id::HostId;
 use crate::lifecycle::{HostEvent, IN_TRANSIT_MAX, PowerJob, PowerPhase, StopKind};
-use crate::outcome::Power;
+use crate::outcome::{Doubt, Outcome, Power};
 use crate::reason::Reason;
 use crate::reply::Rejected;
 use crate::state::openstack::evacuation;
 use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, fallback, recovery, vote};
-use crate::time::ClusterTime;
+use crate::time::{ClusterTime, Millis};
 use crate::token::LogIndex;
+use crate::version::Version;
 use crate::work::{PowerWork, Work};
+
+/// Some BMCs refuse a power-on for a minute after a power-off. So it is repeated for this long, at this interval.
+pub(super) const POWER_ON_TIME: Millis = Millis(120_000);
+pub(super) const POWER_ON_PAUSE: Millis = Millis(10_000);
+
+/// Returns whether a power-on with this outcome may work later. A wrong password or a wrong machine stays wrong.
+pub(super) fn may_repeat_power_on(state: &State, outcome: &Outcome<()>) -> bool {
+    state.version() >= Version::REPEATS_POWER_ON
+        && matches!(outcome, Outcome::Unknown(Doubt::Busy | Doubt::NoEffect | Doubt::Ambiguous | Doubt::Garbled))
+}
 
 /// The origin of a power job, which decides what may hold the job back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

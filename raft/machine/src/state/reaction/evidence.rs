@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::REST;
 use crate::command::{Uncertainty, Verdict};
+use crate::guest::GuestFile;
 use crate::guest::{CanStart, StateKind, Uplink};
 use crate::id::{HostId, InstanceId};
 use crate::openstack::service::Reserve;
@@ -13,6 +14,7 @@ use crate::state::fence::access::VoteCount;
 use crate::state::{Host, Instance, State, obstacle, pinned, store_needs, vote};
 use crate::store::{Store, StoreStatus};
 use crate::time::ClusterTime;
+use crate::version::Version;
 
 /// What the witnesses and its own host say about a guest's disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -196,12 +198,16 @@ pub(super) fn may_leave(state: &State, guest: &Instance, reaction: &Reaction, cl
     let Some(segment) = state.segment_of(&guest.owner) else { return false };
     // A live migration copies what a restart would lose.
     let is_pinned = reaction.failure != PartialFailure::Uplink && pinned(guest, &segment.placement).is_some();
-    let must_rest = !reaction.is_hurried && is_resting(state, guest, clock);
+    let must_rest = !reaction.is_hurried && is_resting(state, guest, reaction.failure, clock);
     !is_pinned && !must_rest && !guest.is_requested_to_stop()
 }
 
-/// Returns whether the reaction on another host has recently moved a guest.
-pub(crate) fn is_resting(state: &State, guest: &Instance, clock: ClusterTime) -> bool {
+/// Returns whether the reaction on another host has recently moved a guest, so that this failure does not.
+pub(crate) fn is_resting(state: &State, guest: &Instance, failure: PartialFailure, clock: ClusterTime) -> bool {
+    // The rest keeps a guest from carrying its own trouble from host to host. A frozen host is the host's trouble.
+    if failure == PartialFailure::Frozen && state.version() >= Version::DOUBTS_UNSEEN_DISKS {
+        return false;
+    }
     let others = state.hosts_that_have_reacted().filter(|host| host.id != guest.owner);
     let mut reactions = others.filter_map(|host| host.life.past_reaction.as_deref());
     reactions.any(|past| clock.since(past.at) < REST && past.guests.contains(&guest.id))
@@ -261,7 +267,24 @@ pub(super) fn disk_use(state: &State, reaction: &Reaction, guest: InstanceId) ->
             found = DiskUse::Still;
         }
     }
-    found
+    if reaction.failure == PartialFailure::Frozen && has_unseen_disks(state, guest) { DiskUse::Unknown } else { found }
+}
+
+/// Returns whether a guest writes to a disk whose use no other host can see. Those are all but RBD images and shared files.
+pub(crate) fn has_unseen_disks(state: &State, id: InstanceId) -> bool {
+    if state.version() < Version::DOUBTS_UNSEEN_DISKS {
+        return false;
+    }
+    let Some(guest) = state.instance(&id) else {
+        // Of a server, only the RBD images are known.
+        let mut lists = state.hosts_with_partial_failures().filter_map(|host| host.agent.as_ref()?.servers());
+        return lists.any(|list| list.has(&id) && list.disks_of(id).is_empty());
+    };
+    let Some((details, segment)) = guest.details.as_ref().zip(state.segment_of(&guest.owner)) else { return true };
+    let is_shared_file =
+        |file: &GuestFile| matches!(file.store(), Some(Store::Folder { .. })) && segment.placement.is_shared(file);
+    details.network_disks.iter().any(|disk| disk.is_written && !matches!(disk.store, Store::Ceph(_)))
+        || details.files.iter().any(|file| file.kind == StateKind::Disk && !is_shared_file(file))
 }
 
 /// Returns a guest of a frozen host whose disks no witness has read. It may still work, and a fence would end it.

@@ -251,7 +251,7 @@ fn time_without_a_wait(state: &State, host: &Host, reaction: &Reaction, clock: C
         return if may_be_stale { Ok(whole_wait) } else { Err(life) };
     }
     let Some(guest) = affected.iter().find_map(|id| state.instance(id)) else { return Ok(whole_wait) };
-    if !reaction.is_hurried && evidence::is_resting(state, guest, clock) {
+    if !reaction.is_hurried && evidence::is_resting(state, guest, reaction.failure, clock) {
         return Err(format!("{} was moved for such a failure within the last hour", guest.name));
     }
     match pinned(guest, &segment.placement) {

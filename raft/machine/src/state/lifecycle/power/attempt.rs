@@ -12,7 +12,7 @@
 //!
 //! Invariant: only the result under a job's latest permit counts.
 
-use super::{bmc_level, record_off_again};
+use super::{POWER_ON_PAUSE, POWER_ON_TIME, bmc_level, may_repeat_power_on, quiet_from, record_off_again};
 use crate::added::Added;
 use crate::event::Event;
 use crate::id::ControllerId;
@@ -132,8 +132,16 @@ fn count_failure(state: &State, mut job: PowerJob, outcome: &Outcome<()>) -> Pow
     job
 }
 
-/// Ends a job that has nothing left to try. Only the power-off of a host that may still be running gets another round.
+/// Ends a job that has nothing left to try. A power-on that a device does not take yet gets another round, and so does
+/// the power-off of a host that may still be running.
 fn end_failed_round(state: &mut State, mut host: Host, job: PowerJob, outcome: &Outcome<()>) -> Vec<Event> {
+    // A newer fence ends the job, so no round can cross one.
+    let is_early = state.clock().since(job.opened.max(quiet_from(state, &host))) < POWER_ON_TIME;
+    if job.power == Power::On && is_early && !job.refused && may_repeat_power_on(state, outcome) {
+        let not_before = state.clock().after(POWER_ON_PAUSE);
+        host.life.power = Some(PowerJob { level: 0, failed: 0, phase: Added(PowerPhase::Levels), not_before, ..job });
+        return store_without_event(state, host);
+    }
     // BMCs lock accounts, so a refused password is tried again slowly, and before cluster version 5 not at all.
     let may_retry = !job.refused || state.version() >= Version::RETRIES_PASSWORDS;
     if job.power == Power::Off && may_retry && state.may_have_survived(&host) {
