@@ -17,7 +17,7 @@ use std::path::Path;
 
 use serde::de::DeserializeOwned;
 
-pub use self::address::{check_address, is_unspecified};
+pub use self::address::{check_address, check_peer_address, family_mismatch, is_unspecified, usual_listen};
 pub use self::agent::{Agent, BMC_ADDRESS_FILE, BOOT_ID_FILE};
 pub use self::controller::{CERTIFICATE_LIFE_SECONDS_MIN, Controller, Profile};
 pub use self::error::{Error, Location};

@@ -1,6 +1,6 @@
 //! Validation of addresses and URLs in a configuration.
 
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use axum::http::Uri;
 use axum::http::uri::Scheme;
@@ -13,6 +13,48 @@ pub fn check_address(key: &str, address: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!("{key} is '{address}'; write host:port with a port from 1 to 65535, such as 192.0.2.1:7420"))
+}
+
+/// The port of a controller, unless an operator chooses another.
+const USUAL_PORT: u16 = 7420;
+
+/// Checks that others can dial `address`. An address that is only listened on also works without brackets.
+pub fn check_peer_address(key: &str, address: &str) -> Result<(), String> {
+    if address.starts_with('[') || address.matches(':').count() < 2 {
+        return check_address(key, address);
+    }
+    // The last group of an IPv6 address can look like a port, but a controller's port has four digits or more.
+    let meant = match address.rsplit_once(':') {
+        Some((host, port)) if port.len() >= 4 && port.parse::<u16>().is_ok() && host.parse::<Ipv6Addr>().is_ok() => {
+            format!("[{host}]:{port}")
+        }
+        Some(_) | None => format!("[{address}]:{USUAL_PORT}"),
+    };
+    Err(format!("{key} is '{address}'; an IPv6 address needs brackets and a port, such as {meant}"))
+}
+
+/// Returns whether an address is IPv6, or is a name that has only such addresses.
+fn is_ipv6_only(address: &str) -> bool {
+    let resolved = Vec::from_iter(address.to_socket_addrs().into_iter().flatten());
+    !resolved.is_empty() && resolved.iter().all(SocketAddr::is_ipv6)
+}
+
+/// Returns where a controller listens by default, given its own or another controller's address.
+pub fn usual_listen(controller: &str) -> String {
+    format!("{}:{USUAL_PORT}", if is_ipv6_only(controller) { "[::]" } else { "0.0.0.0" })
+}
+
+/// Says why nothing but a proxy would lead from `advertise` to `listen`.
+pub fn family_mismatch(listen: &str, advertise: &str) -> Option<String> {
+    let (own, advertised) = listen.parse::<SocketAddr>().ok().zip(advertise.parse::<SocketAddr>().ok())?;
+    // A wildcard of IPv6 takes both families.
+    if own.is_ipv4() == advertised.is_ipv4() || (own.is_ipv6() && own.ip().is_unspecified()) {
+        return None;
+    }
+    Some(format!(
+        "listen is {listen} and advertise is {advertise}, one IPv4 and one IPv6; unless a proxy is between them, nothing \
+         reaches this controller"
+    ))
 }
 
 /// Checks that no two of these keys would listen on one TCP port, which would keep the node from starting.
@@ -94,5 +136,20 @@ mod tests {
         for bad in ["", "7420", ":7420", "host:", "host:0", "host:65536", "host:http"] {
             assert!(check_address("listen", bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn an_ipv6_address_without_brackets_is_shown_with_them() {
+        for (given, meant) in [("fd00::11", "[fd00::11]:7420"), ("fd00::1:7421", "[fd00::1]:7421")] {
+            assert!(check_peer_address("advertise", given).unwrap_err().ends_with(meant), "{given}");
+        }
+        assert_eq!(check_peer_address("advertise", "[fd00::1]:7420"), Ok(()));
+    }
+
+    #[test]
+    fn a_controller_listens_in_the_family_that_it_advertises() {
+        assert_eq!(["[fd00::1]:1", "192.0.2.1:1"].map(usual_listen), ["[::]:7420", "0.0.0.0:7420"]);
+        let pairs = [("0.0.0.0:1", "[fd00::1]:1"), ("[::]:1", "192.0.2.1:1"), ("[::]:1", "[fd00::1]:1")];
+        assert_eq!(pairs.map(|(listen, advertise)| family_mismatch(listen, advertise).is_some()), [true, false, false]);
     }
 }

@@ -81,9 +81,15 @@ enum Protocol {
     Http { request: String },
 }
 
+/// Returns an IPv6 address without the brackets that it has in a URL.
+pub(crate) fn without_brackets(host: &str) -> &str {
+    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+}
+
 impl Probe {
     /// Parses an address to ping.
     pub(crate) fn ping(address: &str) -> Result<Self, ProbeError> {
+        let address = without_brackets(address);
         if !is_host(address) {
             return Err(ProbeError::Malformed("expected the IP address or name of one host, without a port".into()));
         }
@@ -110,7 +116,7 @@ impl Probe {
             Some((host, port)) => (host, port.parse().ok()?),
             None => (authority, default_port?),
         };
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let host = without_brackets(host);
         (is_host(host) && port != 0).then(|| Self { host: host.into(), port, protocol })
     }
 

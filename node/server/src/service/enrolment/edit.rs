@@ -25,7 +25,10 @@ impl Merge {
             Self::ReplaceUnlessShorter if given.len() < known.len() => known,
             Self::Replace | Self::ReplaceUnlessShorter => Vec::new(),
         };
-        let all = merged(kept, given, String::eq);
+        let given = Vec::from_iter(
+            given.iter().map(|address| crate::production::probes::without_brackets(address).to_string()),
+        );
+        let all = merged(kept, &given, String::eq);
         check_count(kind, &all).map(|()| all)
     }
 }

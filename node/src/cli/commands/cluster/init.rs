@@ -41,9 +41,9 @@ pub struct Args {
     /// The directory for this controller's keys and database.
     #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
-    /// The address that this controller listens on.
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]
-    listen: String,
+    /// The address that this controller listens on [default: port 7420 of all IPv4 addresses, or of all addresses if --advertise is IPv6].
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    listen: Option<String>,
     /// The address at which other controllers, agents and operators reach this controller.
     #[arg(long, value_name = "HOST:PORT")]
     advertise: String,
@@ -234,8 +234,9 @@ fn shared_options(args: &Args, config: &config::Controller) -> String {
 
 fn checked_config(args: &Args) -> Result<config::Controller, Failure> {
     let usage = |message: String| Failure::new(Exit::Usage, message);
-    config::check_address("--listen", &args.listen).map_err(usage)?;
-    config::check_address("--advertise", &args.advertise).map_err(usage)?;
+    let listen = args.listen.clone().unwrap_or_else(|| config::usual_listen(&args.advertise));
+    config::check_address("--listen", &listen).map_err(usage)?;
+    config::check_peer_address("--advertise", &args.advertise).map_err(usage)?;
     if config::is_unspecified(&args.advertise) {
         let message = format!(
             "--advertise is {}, which other machines cannot connect to; give the address that others use",
@@ -243,8 +244,8 @@ fn checked_config(args: &Args) -> Result<config::Controller, Failure> {
         );
         return Err(usage(message));
     }
-    let usual = config::Controller::new(paths::anchored(&args.data_dir), args.listen.clone(), args.advertise.clone());
-    let console_listen = args.machine.console_listen(&args.listen);
+    let usual = config::Controller::new(paths::anchored(&args.data_dir), listen.clone(), args.advertise.clone());
+    let console_listen = args.machine.console_listen(&listen);
     Ok(config::Controller { raft_profile: args.profile, laboratory: args.laboratory, console_listen, ..usual })
 }
 

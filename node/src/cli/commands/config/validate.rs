@@ -7,7 +7,7 @@ use std::process::Command;
 
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, output};
-use quorumfence_node_server::config::Controller;
+use quorumfence_node_server::config::{Controller, check_peer_address, family_mismatch};
 use quorumfence_node_server::daemon::controller::check_files;
 use rustix::thread::{Gid, Uid, set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use serde::Serialize;
@@ -37,7 +37,11 @@ impl Printed for Validated {
 pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let accepted = accepted(&args.file)?;
     if let Some(config) = &accepted.controller {
+        check_peer_address("advertise", &config.advertise).map_err(|why| Failure::new(Exit::Usage, why))?;
         check_as_its_user(config, &args.file)?;
+        if let Some(mismatch) = family_mismatch(&config.listen, &config.advertise) {
+            tracing::warn!("{mismatch}");
+        }
     }
     let validated = Validated { file: args.file.clone(), node: accepted.node };
     output::print(globals.output, &[validated], |files| {

@@ -30,9 +30,9 @@ pub struct Args {
     /// The directory for this controller's keys and database.
     #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
-    /// The address that this controller listens on.
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]
-    listen: String,
+    /// The address that this controller listens on [default: port 7420 of all IPv4 addresses, or of all addresses if --advertise or --controller is IPv6].
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    listen: Option<String>,
     /// The address at which other controllers, agents and operators reach this controller. It must never change
     /// [default: this machine's address on the route to --controller, with the port of --listen].
     #[arg(long, value_name = "HOST:PORT")]
@@ -68,18 +68,21 @@ impl Printed for Joined {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let config_path = args.config.clone().unwrap_or_else(|| args.data_dir.join("controller.toml"));
-    config::check_address("--listen", &args.listen).map_err(|message| Failure::new(Exit::Usage, message))?;
-    let advertise = args.advertise.clone().or_else(|| own_address(&args)).ok_or_else(|| {
+    let first = args.advertise.clone().or_else(|| args.target.controllers().first().cloned()).unwrap_or_default();
+    let listen = args.listen.clone().unwrap_or_else(|| config::usual_listen(&first));
+    config::check_address("--listen", &listen).map_err(|message| Failure::new(Exit::Usage, message))?;
+    let advertise = args.advertise.clone().or_else(|| own_address(&args, &listen)).ok_or_else(|| {
         Failure::new(
             Exit::Usage,
             "this machine has no route to --controller, so its own address is not known; give --advertise",
         )
     })?;
-    let usual = config::Controller::new(paths::anchored(&args.data_dir), args.listen.clone(), advertise.clone());
-    let console_listen = args.machine.console_listen(&args.listen);
+    let usual = config::Controller::new(paths::anchored(&args.data_dir), listen.clone(), advertise.clone());
+    let console_listen = args.machine.console_listen(&listen);
     let config =
         config::Controller { raft_profile: args.profile, laboratory: args.laboratory, console_listen, ..usual };
-    config::check_address("--advertise", &config.advertise).map_err(|message| Failure::new(Exit::Usage, message))?;
+    config::check_peer_address("--advertise", &config.advertise)
+        .map_err(|message| Failure::new(Exit::Usage, message))?;
     if args.machine.with_agent {
         return join_with_agent(&args, &config, &config_path, globals).await;
     }
@@ -171,11 +174,11 @@ fn with_next_step(mut failure: Failure) -> Failure {
 }
 
 /// Connecting a UDP socket picks the route, and sends nothing.
-fn own_address(args: &Args) -> Option<String> {
-    if !config::is_unspecified(&args.listen) {
-        return Some(args.listen.clone());
+fn own_address(args: &Args, listen: &str) -> Option<String> {
+    if !config::is_unspecified(listen) {
+        return Some(listen.into());
     }
-    let listen: SocketAddr = args.listen.parse().ok()?;
+    let listen: SocketAddr = listen.parse().ok()?;
     let peers = args.target.controllers().iter().filter_map(|address| address.to_socket_addrs().ok()).flatten();
     peers.filter(|peer| peer.is_ipv4() == listen.is_ipv4()).find_map(|peer| {
         let socket = UdpSocket::bind((listen.ip(), 0)).ok()?;
