@@ -38,6 +38,7 @@ pub(crate) mod targets;
 pub(crate) mod tests;
 pub(crate) mod verdict;
 mod view;
+mod watch;
 mod watchlist;
 mod what_if;
 

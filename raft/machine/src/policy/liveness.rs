@@ -22,7 +22,8 @@ use crate::state::{
 };
 use crate::time::Millis;
 
-/// An outage does not excuse a host that was already silent for longer: its agent had three chances to reconnect.
+/// An outage does not begin the wait anew for a host that was already silent for longer: its agent had three chances to
+/// reconnect.
 const EXCUSED_MAX: Millis = RECONNECT_TIME.times(3);
 
 /// Returns this controller's verdicts on the enrolled hosts for which it has one.
@@ -101,7 +102,7 @@ fn judge_hosts(watched: &Watched<'_>, scope: Scope) -> Vec<Vote> {
         {
             continue;
         }
-        votes.extend(VerdictInput { state, host, observed, settings, view, now }.vote());
+        votes.extend(VerdictInput { state, host, observed, settings, view, now, watched }.vote());
     }
     discount_own_outage(watched, settings, &mut votes);
     votes
@@ -129,23 +130,28 @@ fn discount_own_outage(watched: &Watched<'_>, settings: &Settings, votes: &mut V
         }
         return;
     }
-    votes.retain(|vote| vote.verdict != Verdict::Unreachable || !is_excused(state, settings, view, now, &vote.host));
+    votes.retain(|vote| {
+        let Some(host) = state.host(&vote.host).filter(|_| vote.verdict == Verdict::Unreachable) else { return true };
+        let observed = view.observation_of(&host.id);
+        !is_excused(&VerdictInput { state, host, observed, settings, view, now, watched })
+    });
 }
 
 /// Returns whether this controller's last outage still explains a host's silence. Hosts do not all reconnect at once,
-/// so each gets its whole timeout again after the outage.
-fn is_excused(state: &State, settings: &Settings, view: &View, now: Millis, host: &HostId) -> bool {
+/// so each gets its whole timeout again after the outage. One that was silent well before gets the rest of its wait.
+fn is_excused(input: &VerdictInput<'_>) -> bool {
+    let VerdictInput { state, host, observed, settings, view, now, watched } = *input;
     let Some(outage) = view.outage else { return false };
-    let grace = silence_max(state, view, host, settings).max(RECONNECT_TIME);
-    if now - outage.seen > grace {
+    if now - outage.seen <= RECONNECT_TIME {
+        return true;
+    }
+    let timeout = silence_max(state, view, &host.id, settings);
+    if now - outage.seen > timeout {
         return false;
     }
-    let last_heard = match view.hosts.get(host) {
-        Some(observed) => view.last_heard(observed),
-        None => view.since,
-    };
-    let silence_before_outage = outage.since - last_heard;
-    silence_before_outage <= EXCUSED_MAX
+    let last_heard = observed.last_heartbeat_at().unwrap_or_default();
+    watched.watch.watched(last_heard, outage.since) <= EXCUSED_MAX
+        || watched.watch.watched(last_heard, now) <= input.wait(timeout)
 }
 
 /// Detects an outage of this controller's network: more hosts fell silent at once than still send heartbeats.
@@ -183,7 +189,8 @@ impl HeartbeatCounts {
             let last_heard = view.last_heard(observed);
             // Within its slack an agent does not know the shorter interval yet, so its silence means nothing.
             let is_late = now - last_heard > late_after + beat.slack(settings.heartbeat_interval);
-            if is_late && is_silence_unexplained(&VerdictInput { state, host, observed, settings, view, now }) {
+            if is_late && is_silence_unexplained(&VerdictInput { state, host, observed, settings, view, now, watched })
+            {
                 late.push(last_heard);
             }
         }

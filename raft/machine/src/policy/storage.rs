@@ -58,16 +58,17 @@ impl View {
 
     /// Updates the evidence about a host from a witness's reading, which arrived at the time `at`.
     pub fn read_storage(&mut self, reading: &PeerReading, at: Millis) {
-        let Some(observed) = self.hosts.get_mut(&reading.host) else { return };
+        let observed = self.hosts.entry(reading.host.clone()).or_default();
         let evidence = &mut observed.storage;
         let has_stopped = reading.stopped_for >= STOPPED_AFTER;
 
-        let is_last_heard_boot = observed.heartbeat.is_some_and(|beat| beat.boot == reading.boot);
+        // Of a host that was never heard, the writes of any boot count.
+        let is_last_heard_boot = observed.heartbeat.is_none_or(|beat| beat.boot == reading.boot);
         if !is_last_heard_boot {
             // Another boot that writes is a later one, and its writes protect no guest. A file that stands still may be
-            // an earlier boot's, and says nothing.
+            // an earlier boot's, and says nothing. But two boots that write in turn are a host and its copy.
             if !has_stopped && reading.wrote_within.is_some() {
-                evidence.wrote = None;
+                evidence.wrote.take_if(|wrote| at - *wrote >= STOPPED_AFTER);
             }
             return;
         }
@@ -139,13 +140,16 @@ enum Contact {
 }
 
 /// Returns the heard or the silent hosts that have a storage heartbeat and are not fenced, by name. A host that this
-/// controller has never heard is neither.
+/// controller has never heard is silent once it has had the time to connect.
 fn hosts_with_storage_heartbeat<'a>(watched: &Watched<'a>, wanted: Contact) -> Vec<&'a Host> {
     let suspect_after = watched.state.settings().suspect_after;
     let mut hosts = Vec::new();
     for &(host, observed) in &watched.hosts {
-        let Some(beat) = &observed.heartbeat else { continue };
-        let contact = if watched.now - beat.at > suspect_after { Contact::Silent } else { Contact::Heard };
+        let contact = match observed.heartbeat {
+            Some(beat) if watched.now - beat.at <= suspect_after => Contact::Heard,
+            None if watched.now - watched.view.since <= suspect_after => continue,
+            Some(_) | None => Contact::Silent,
+        };
         if contact != wanted {
             continue;
         }

@@ -180,15 +180,15 @@ fn hosts_get_five_seconds_to_reconnect_after_a_controller_was_cut_off() {
 }
 
 #[test]
-fn host_that_was_silent_long_before_an_outage_gets_no_time_to_reconnect() {
+fn an_outage_and_the_time_to_reconnect_do_not_count_for_a_host_that_was_silent_long_before() {
     let rig = Rig::green();
-    let after = |since| {
-        let outage = Some(Outage { since: NOW - Millis(since), seen: NOW - Millis(10) });
-        View { outage, ..view([20_000, 0, 0]) }
+    let after = |since, seen| {
+        let outage = Some(Outage { since: NOW - Millis(since), seen: NOW - Millis(seen) });
+        verdicts(&rig, &View { outage, ..view([25_000, 0, 0]) })
     };
-    assert_eq!(verdicts(&rig, &after(5000)), [alive(2), alive(3)]);
-    assert_eq!(verdicts(&rig, &after(4999)), [Verdict::Unreachable, alive(2), alive(3)]);
-    assert_eq!(verdicts(&rig, &after(21_000)), [alive(2), alive(3)], "it was heard since");
+    assert_eq!(after(9999, 5000), [alive(2), alive(3)], "it may not have reconnected yet");
+    assert_eq!(after(9999, 5001), [Verdict::Unreachable, alive(2), alive(3)]);
+    assert_eq!(after(26_000, 10), [alive(2), alive(3)], "it was heard since");
 }
 
 #[test]

@@ -22,12 +22,12 @@ use crate::added::Added;
 use crate::command::{Evidence, Uncertainty, Verdict, Vote};
 use crate::lifecycle::StopKind;
 use crate::outcome::Power;
-use crate::policy::{Heartbeat, HostObservation, STORAGE_SILENCE, View};
+use crate::policy::{Heartbeat, HostObservation, STORAGE_SILENCE, View, Watched};
 use crate::reaction::PartialFailure;
 use crate::segment::Segment;
 use crate::state::fence::access::boot_of;
 use crate::state::silence::{failure_timeout_under, silence_min};
-use crate::state::{Host, HostState, Settings, State};
+use crate::state::{Host, HostState, RECONNECT_TIME, Settings, State};
 use crate::time::Millis;
 
 /// A probe's answer shows for this long that the host is running. Several probes are sent in that time.
@@ -64,6 +64,7 @@ pub(super) struct VerdictInput<'a> {
     pub(super) settings: &'a Settings,
     pub(super) view: &'a View,
     pub(super) now: Millis,
+    pub(super) watched: &'a Watched<'a>,
 }
 
 impl VerdictInput<'_> {
@@ -188,16 +189,13 @@ impl VerdictInput<'_> {
         if self.planned_stop().is_some() {
             return Some(Uncertainty::Stopping);
         }
-        // A controller counts the silence only of a host that it has heard (rule 24).
         if !self.has_heard_host() {
-            return Some(Uncertainty::NeverSeen);
-        }
-        if protects_hosts && self.is_dumping() {
+            if let Some(reason) = self.reason_to_spare_unheard_host(timeout) {
+                return Some(reason);
+            }
+        } else if protects_hosts && self.is_dumping() {
             return Some(Uncertainty::Dumping);
-        }
-        // Each answer to a probe begins the wait again.
-        let silent_since = self.view.last_heard(self.observed).max(answered.unwrap_or_default());
-        if self.now - silent_since <= self.wait(timeout) {
+        } else if !self.has_been_silent_for(self.wait(timeout)) {
             return Some(Uncertainty::Waiting);
         }
         // The host might have answered a probe that could not be sent (rule 25).
@@ -205,6 +203,52 @@ impl VerdictInput<'_> {
             return Some(Uncertainty::ProbeFailed);
         }
         None
+    }
+
+    /// Returns whether the host has shown no life for a wait: in one piece, or in all the time that was watched.
+    fn has_been_silent_for(&self, wait: Millis) -> bool {
+        // Each heartbeat and each answer to a probe begins the wait again.
+        let last_alive = self.observed.last_heartbeat_at().max(self.last_probe_answer()).unwrap_or_default();
+        if self.now - last_alive.max(self.view.since) > wait {
+            return true;
+        }
+        // A host that came back during the last interruption may not have reconnected yet.
+        self.now - self.view.since > RECONNECT_TIME && self.watched.watch.watched(last_alive, self.now) > wait
+    }
+
+    /// Returns why a host that this controller has not heard since its start is not voted dead (rules 24 and 79).
+    fn reason_to_spare_unheard_host(&self, timeout: Millis) -> Option<Uncertainty> {
+        if self.watched.watch.has_refused(&self.host.id, self.now) {
+            return Some(Uncertainty::NeverSeen);
+        }
+        let hears_most = || self.watched.census().hears_most_besides(self.host);
+        if self.heard_host_before_restart() {
+            if !self.has_been_silent_for(RECONNECT_TIME + self.wait(timeout).max(timeout)) {
+                return Some(Uncertainty::Waiting);
+            }
+            return if hears_most() { None } else { Some(Uncertainty::CutOff) };
+        }
+        // After a power cut of the site, the host may be slow to boot.
+        let has_had_its_time = self.has_been_silent_for(self.state.stop_grace(self.host).max(timeout));
+        if has_had_its_time && self.state.awaits_host_after_cold_start(self.host) && hears_most() {
+            return None;
+        }
+        Some(Uncertainty::NeverSeen)
+    }
+
+    /// Returns whether this controller's vote in the log shows that it had heard the host, and only it has restarted.
+    fn heard_host_before_restart(&self) -> bool {
+        let Some((me, stopped_at)) = self.watched.watch.start else { return false };
+        let had_heard = match self.host.votes.get(&me).map(|vote| vote.verdict) {
+            Some(Verdict::Alive { boot }) => self.host.admitted_boot() == Some(boot),
+            Some(Verdict::Unreachable | Verdict::CannotTell(Uncertainty::Waiting | Uncertainty::CutOff)) => true,
+            Some(Verdict::PoweredOff | Verdict::CannotTell(_)) | None => false,
+        };
+        // If other hosts have booted since, this one may be booting too.
+        had_heard
+            && self.state.protects_hosts()
+            && self.host.announced_stop().is_none()
+            && self.watched.census().last_boot_at <= stopped_at
     }
 
     /// Returns whether a host that answers probes shows no life above its kernel, and its segment recovers from that
@@ -277,7 +321,7 @@ impl VerdictInput<'_> {
     }
 
     /// Returns how long the host may be silent. Its BMC timer and its storage heartbeat adjust the `timeout`.
-    fn wait(&self, timeout: Millis) -> Millis {
+    pub(super) fn wait(&self, timeout: Millis) -> Millis {
         let timer = match self.state.fencing_options(self.host) {
             Some(options) if options.bmc_heartbeat => self.observed.timer_verdict(),
             Some(_) | None => TimerVerdict::Unknown,

@@ -6,18 +6,25 @@
 //!
 //! Invariant: each function of [`Watched`] gives the same result for the listed hosts as for all hosts.
 
+use std::sync::{Arc, OnceLock};
+
 use super::liveness::{late_after, live_host_may_need_vote};
+use super::watch::{Census, Watch};
 use crate::command::Verdict;
 use crate::id::{ControllerId, HostId};
-use crate::policy::{Heartbeat, HostObservation, View};
+use crate::policy::{Heartbeat, HostObservation, Outage, View};
 use crate::state::{Agenda, Host, Settings, State};
 use crate::time::Millis;
+use crate::token::LogIndex;
 
 /// The hosts that are not settled.
 #[derive(Debug, Default)]
 pub struct Watchlist {
     /// A settled host's deadline is the time of its last heartbeat, so that it holds for any setting.
     agenda: Agenda,
+    watch: Arc<Watch>,
+    /// The last outage that the watch has.
+    outage: Option<Outage>,
 }
 
 /// The hosts to judge at one moment, by name, each with its observation.
@@ -27,6 +34,8 @@ pub struct Watched<'a> {
     pub(super) view: &'a View,
     pub(super) now: Millis,
     pub(super) hosts: Vec<(&'a Host, &'a HostObservation)>,
+    pub(super) watch: Arc<Watch>,
+    census: OnceLock<Census>,
 }
 
 impl Watchlist {
@@ -40,8 +49,26 @@ impl Watchlist {
         }
     }
 
+    /// Notes a period in which this controller may not have heard hosts, such as a pause or an election.
+    pub fn interrupted(&mut self, from: Millis, until: Millis) {
+        Arc::make_mut(&mut self.watch).add_gap(from, until);
+    }
+
+    /// Notes that this controller has refused an agent with a host's name.
+    pub fn refused(&mut self, host: &HostId, now: Millis) {
+        Arc::make_mut(&mut self.watch).note_refusal(host, now);
+    }
+
     /// Brings the list up to date, and returns its hosts.
     pub fn update<'a>(&mut self, state: &'a State, view: &'a View, me: ControllerId, now: Millis) -> Watched<'a> {
+        if self.watch.start.is_none() {
+            let mut watch = Watch::of(view);
+            watch.start = Some((me, state.cluster().map_or(LogIndex(0), |cluster| cluster.applied)));
+            self.watch = Arc::new(watch);
+        }
+        if let Some(outage) = view.outage.filter(|outage| self.outage.replace(*outage) != Some(*outage)) {
+            self.interrupted(outage.since, outage.seen);
+        }
         let overdue_until = now - on_time_for(&state.settings());
         self.agenda.add_changed(state);
         self.agenda.add_overdue(overdue_until);
@@ -63,14 +90,19 @@ impl Watchlist {
         for (id, last_heartbeat) in dismissed {
             self.agenda.dismiss(&id, last_heartbeat);
         }
-        Watched { state, view, now, hosts }
+        Watched { state, view, now, hosts, watch: Arc::clone(&self.watch), census: OnceLock::new() }
     }
 }
 
 impl<'a> Watched<'a> {
     /// Returns every host.
     pub fn all(state: &'a State, view: &'a View, now: Millis) -> Self {
-        Self { state, view, now, hosts: view.of_hosts(state).collect() }
+        let watch = Arc::new(Watch::of(view));
+        Self { state, view, now, hosts: view.of_hosts(state).collect(), watch, census: OnceLock::new() }
+    }
+
+    pub(super) fn census(&self) -> &Census {
+        self.census.get_or_init(|| Census::of(self.state, self.view, self.now))
     }
 
     /// Returns the hosts whose probes are due more often than the sweep's, because their heartbeats are late.

@@ -85,6 +85,23 @@ impl State {
         self.desired.group(&Group::Down)
     }
 
+    /// Returns the protected guests and the servers that should run, and whose host this is.
+    pub(crate) fn guests_awaiting<'a>(&'a self, host: &'a HostId) -> impl Iterator<Item = InstanceId> {
+        let guests = self.instances_of(host).filter(|guest| guest.ha_enabled && guest.recovery.is_none());
+        let servers = self.desired.group(&Group::ServerOf(host.clone()));
+        let desired = guests.filter_map(|guest| self.desired.get(&guest.id)).chain(servers);
+        desired.filter(|desired| desired.should_run()).map(|desired| desired.instance)
+    }
+
+    /// Returns whether a host is to be fenced if it is never heard after the controllers' start (rule 79).
+    pub(crate) fn awaits_host_after_cold_start(&self, host: &super::Host) -> bool {
+        // After a restore, the records may be too old to say what the host runs.
+        let is_unconfirmed = |desired: &DesiredState| desired.outage_cause() == Some(OutageCause::Unconfirmed);
+        host.admitted_boot().is_some()
+            && self.guests_awaiting(&host.id).next().is_some()
+            && !self.unmet_desired_states().any(is_unconfirmed)
+    }
+
     /// Returns a guest's outage.
     pub(crate) fn outage_of(&self, id: InstanceId) -> Option<&GuestOutage> {
         self.desired.get(&id)?.outage.as_ref()

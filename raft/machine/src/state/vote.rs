@@ -92,6 +92,17 @@ fn count_dead_votes(state: &State, host: &Host, admitted: BootId) -> usize {
     })
 }
 
+impl State {
+    /// Returns whether a majority hears the boot of a host that the log has, and that is another one than this.
+    pub fn hears_boot_before(&self, name: &HostId, boot: BootId) -> bool {
+        // The votes on a host that has left its segment are no longer renewed.
+        let Some(host) = self.host(name).filter(|host| host.enrolment.is_some()) else { return false };
+        let Some(before) = host.reported_boot().filter(|before| *before != boot) else { return false };
+        let alive_votes = count_votes(self, host, |vote| vote.verdict == Verdict::Alive { boot: before });
+        self.cluster().is_some_and(|cluster| alive_votes >= cluster.majority())
+    }
+}
+
 /// Returns whether some voter receives heartbeats of a later boot.
 pub(super) fn another_boot_is_heard(state: &State, name: &HostId, boot: BootId) -> bool {
     let Some(host) = state.host(name) else { return false };
