@@ -36,7 +36,7 @@ pub use error::{CallError, HandleError, InitializeError, MembershipError, OpenEr
 pub use membership::VoteChange;
 pub use network::{
     Credentials, CredentialsError, Grpc, Lane, Receiver, Request, Resolver, Response, SNAPSHOT_BYTES_MAX, Sent,
-    SnapshotTransfer, Transport, controller_in_certificate, digest_service, raft_service,
+    SnapshotTransfer, Transport, controller_in_certificate, controller_verifier, digest_service, raft_service,
 };
 pub use openraft_rt::AsyncRuntime as Runtime;
 pub use openraft_rt_tokio::TokioRuntime;

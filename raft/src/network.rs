@@ -5,6 +5,7 @@
 
 mod client;
 mod connection;
+mod dates;
 mod name;
 mod replication;
 mod server;
@@ -18,6 +19,7 @@ use quorumfence_proto::pb;
 
 pub use client::{Credentials, CredentialsError, Grpc};
 pub(crate) use connection::Connections;
+pub use dates::controller_verifier;
 pub use name::controller_in_certificate;
 pub use server::{Receiver, digest_service, raft_service};
 pub use tcp::Resolver;

@@ -95,6 +95,11 @@ impl Peers {
         self.with(id, |known| known.announced.clone())
     }
 
+    /// Returns the start of a member that answered the last link test.
+    pub(crate) fn run(&self, id: ControllerId) -> Option<u64> {
+        self.with(id, |known| known.log.run)
+    }
+
     pub(crate) fn note_announced(&self, id: ControllerId, address: String) {
         self.with(id, |known| known.announced = Some(address));
     }

@@ -28,7 +28,7 @@ pub(crate) use self::delegation::{Connection, cluster_stub};
 pub use self::delegation::{DELEGATION_HEADER, Stub};
 use self::unknown_outcome::{is_outcome_unknown, status_to_report, was_not_sent};
 use super::{Exit, Failure};
-use crate::dial::{connect, is_foreign, learn_names};
+use crate::dial::{connect_as, is_about_dates, is_foreign, learn_names};
 use crate::renewal;
 use crate::renewal::RENEW_HEADER;
 
@@ -250,11 +250,10 @@ impl Client {
     {
         let limit = self.limit;
         let asked = self.targets().into_iter().map(|target| {
-            let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
-            let send = &send;
+            let (identity, send) = (&self.context.identity, &send);
             async move {
                 let answer = async {
-                    let channel = connect(&target.address, tls, limit.min(CONNECT_TIMEOUT)).await?;
+                    let channel = connect_as(identity, target.id, &target.address, limit.min(CONNECT_TIMEOUT)).await?;
                     let answer = timeout(limit.min(ATTEMPT_TIMEOUT), send(self.on_behalf.stub(channel))).await;
                     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it did not answer in time")))
                 };
@@ -319,8 +318,7 @@ impl Client {
     /// Switches to the renewed certificate and presents it: the old CA cannot be retired before that.
     async fn present_certificate(&mut self, target: &Target) -> Result<(), renewal::RenewalError> {
         self.channels = Arc::default();
-        let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
-        let channel = connect(&target.address, tls, CONNECT_TIMEOUT).await?;
+        let channel = connect_as(&self.context.identity, target.id, &target.address, CONNECT_TIMEOUT).await?;
         timeout(CONNECT_TIMEOUT, JoinClient::new(channel).authority(pb::AuthorityRequest {})).await??;
         Ok(())
     }
@@ -346,8 +344,8 @@ impl Client {
         let channel = match self.channel(target) {
             Some(channel) => channel,
             None => {
-                let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
-                let channel = connect(&target.address, tls, left.min(CONNECT_TIMEOUT)).await?;
+                let channel =
+                    connect_as(&self.context.identity, target.id, &target.address, left.min(CONNECT_TIMEOUT)).await?;
                 self.channels().insert(target.clone(), channel.clone());
                 learn_names(self.context.controllers.values().collect()).await;
                 channel
@@ -398,6 +396,13 @@ impl Client {
         let is_shut_out = asked.values().any(is_foreign) && !may_be_made;
         let (exit, message) = match (somebody_answered, purpose) {
             _ if is_shut_out => (Exit::Unreachable, renewal::unknown_ca_advice(self.context.identity.peer())),
+            _ if asked.values().all(is_about_dates) && !asked.is_empty() => (
+                Exit::Unreachable,
+                format!(
+                    "a certificate was refused as expired, so nothing was done; compare 'date -u' here and on the \
+                     controllers of {cluster}, and set the clock that is wrong. If both are right, renew that certificate"
+                ),
+            ),
             (false, _) => (
                 Exit::Unreachable,
                 format!(

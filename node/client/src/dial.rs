@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorumfence_drivers::names::NAMES;
+use quorumfence_machine::ControllerId;
 use quorumfence_node_pki::identity;
 use quorumfence_node_pki::identity::Identity;
-use quorumfence_raft::{Peer, Resolver};
+use quorumfence_raft::{Peer, Resolver, controller_verifier};
 use rustls::CertificateError;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
@@ -48,10 +49,28 @@ pub struct NotConnected(Box<dyn std::error::Error + Send + Sync>);
 ///
 /// A failure is `Unavailable` with [`NotConnected`] as its source.
 pub async fn connect(address: &str, tls: ClientTlsConfig, limit: Duration) -> Result<Channel, Status> {
-    let endpoint = Endpoint::from_shared(format!("https://{address}"))
-        // Also for the handshakes of a channel that dials again by itself.
-        .and_then(|endpoint| endpoint.tls_config(tls.timeout(limit)))
-        .map_err(unreachable)?
+    // The timeout is also for the handshakes of a channel that dials again by itself.
+    open(endpoint(address)?.tls_config(tls.timeout(limit)).map_err(unreachable)?, limit).await
+}
+
+/// Opens a member's connection to a controller, also with a clock that is behind. Fails like [`connect`].
+pub async fn connect_as(
+    member: &Identity,
+    controller: ControllerId,
+    address: &str,
+    limit: Duration,
+) -> Result<Channel, Status> {
+    let verifier = controller_verifier(member.authority_pem().as_bytes()).map_err(unreachable)?;
+    let tls = member.client_tls_without_authority(&identity::Peer::Controller(controller)).timeout(limit);
+    open(endpoint(address)?.tls_config_with_verifier(tls, verifier).map_err(unreachable)?, limit).await
+}
+
+fn endpoint(address: &str) -> Result<Endpoint, Status> {
+    Endpoint::from_shared(format!("https://{address}")).map_err(unreachable)
+}
+
+async fn open(endpoint: Endpoint, limit: Duration) -> Result<Channel, Status> {
+    let endpoint = endpoint
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true);
@@ -67,7 +86,11 @@ pub async fn connect_agent(
     controller: &Peer,
     limit: Duration,
 ) -> Result<TlsStream<TcpStream>, Status> {
-    let tls = TlsConnector::from(agent.agent_tls().map_err(unreachable)?);
+    let mut config = Arc::unwrap_or_clone(agent.agent_tls().map_err(unreachable)?);
+    config
+        .dangerous()
+        .set_certificate_verifier(controller_verifier(agent.authority_pem().as_bytes()).map_err(unreachable)?);
+    let tls = TlsConnector::from(Arc::new(config));
     let name = ServerName::try_from(identity::Peer::Controller(controller.id).dns_name()).map_err(unreachable)?;
     let address: Uri = format!("https://{}", controller.address).parse().map_err(unreachable)?;
     let mut tcp = RESOLVER.connector(limit);
@@ -111,6 +134,12 @@ pub(crate) fn is_outside_its_dates(status: &Status) -> bool {
             )
         )
     })
+}
+
+/// Returns whether either side has refused the other's certificate for its dates.
+pub(crate) fn is_about_dates(status: &Status) -> bool {
+    // The alert of a controller arrives after the handshake, and HTTP/2 keeps only its name.
+    is_outside_its_dates(status) || format!("{status:?}").contains("CertificateExpired")
 }
 
 fn tls_errors(status: &Status) -> impl Iterator<Item = &rustls::Error> {

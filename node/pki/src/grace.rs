@@ -12,6 +12,18 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::claims::CertClaims;
 
+/// Returns the time as of which a chain is checked: `now`, or its beginning if a dead clock battery makes that later.
+pub(super) fn not_before_start(
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    now: UnixTime,
+) -> UnixTime {
+    let start =
+        |der| u64::try_from(x509_parser::parse_x509_certificate(der).ok()?.1.validity().not_before.timestamp()).ok();
+    let starts = intermediates.iter().map(AsRef::as_ref).chain([leaf.as_ref()]).filter_map(start);
+    UnixTime::since_unix_epoch(Duration::from_secs(starts.fold(now.as_secs(), u64::max)))
+}
+
 /// Has the inner verifier check such a certificate as of its last valid second.
 #[derive(Debug)]
 pub(super) struct GraceVerifier(pub(super) Arc<dyn ClientCertVerifier>);
@@ -23,7 +35,7 @@ impl ClientCertVerifier for GraceVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.0.verify_client_cert(leaf, intermediates, now).or_else(|error| {
+        self.0.verify_client_cert(leaf, intermediates, not_before_start(leaf, intermediates, now)).or_else(|error| {
             let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
             let claims = CertClaims::of_der(leaf).ok().filter(|claims| claims.validity.is_in_grace(&claims.peer, now));
             let last = claims.and_then(|claims| claims.validity.ends.duration_since(SystemTime::UNIX_EPOCH).ok());

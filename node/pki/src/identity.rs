@@ -22,7 +22,7 @@ use x509_parser::extensions::GeneralName;
 
 use super::authority::{self, Fingerprint};
 use super::file::{self, Readers};
-use super::grace::GraceVerifier;
+use super::grace::{GraceVerifier, not_before_start};
 use super::install_crypto;
 use super::validity::{Expired, Validity};
 use crate::claims::CertClaims;
@@ -329,7 +329,7 @@ impl Identity {
         &self.key
     }
 
-    /// Fails unless the authority signed the certificate and `now` is within its dates.
+    /// Fails unless the authority signed the certificate and `now` is not after its end.
     pub fn verify(&self, now: SystemTime) -> Result<(), Error> {
         self.verify_under(&self.authority, now)
     }
@@ -338,7 +338,8 @@ impl Identity {
         let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH).map_err(|_| Error::Clock)?;
         let chain = all_der(&self.certificate, "the member's certificate")?;
         let (leaf, bridge) = chain.split_first().expect("an identity has a certificate");
-        let verified = verifier(trusted)?.verify_client_cert(leaf, bridge, UnixTime::since_unix_epoch(since_epoch));
+        let as_of = not_before_start(leaf, bridge, UnixTime::since_unix_epoch(since_epoch));
+        let verified = verifier(trusted)?.verify_client_cert(leaf, bridge, as_of);
         verified.map(drop).map_err(|source| self.not_valid(source))
     }
 
@@ -367,10 +368,14 @@ impl Identity {
 
     /// Returns the client side of mutual TLS. The handshake fails unless the server is `addressed`.
     pub fn client_tls(&self, addressed: &Peer) -> ClientTlsConfig {
+        self.client_tls_without_authority(addressed).ca_certificate(Certificate::from_pem(&self.authority))
+    }
+
+    /// Returns [`Self::client_tls`] for a caller that brings its own verifier.
+    pub fn client_tls_without_authority(&self, addressed: &Peer) -> ClientTlsConfig {
         install_crypto();
         ClientTlsConfig::new()
             .identity(tonic::transport::Identity::from_pem(&self.certificate, self.key.expose()))
-            .ca_certificate(Certificate::from_pem(&self.authority))
             .domain_name(addressed.dns_name())
             .timeout(HANDSHAKE_TIMEOUT)
     }

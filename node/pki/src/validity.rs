@@ -50,17 +50,22 @@ impl Validity {
         self.signed + self.ends.duration_since(self.signed).unwrap_or_default() * 2 / 3
     }
 
+    /// Returns whether its period has begun by this clock.
+    pub fn has_begun(&self, now: SystemTime) -> bool {
+        now + CLOCK_SKEW_MAX >= self.signed
+    }
+
     /// Returns whether it is to be renewed now.
     ///
     /// Also true if it is not valid yet, as when it was signed while the clock was years ahead.
     pub fn is_due(&self, now: SystemTime) -> bool {
-        now >= self.renewal() || now + CLOCK_SKEW_MAX < self.signed
+        now >= self.renewal() || !self.has_begun(now)
     }
 
     /// Returns the delay until the next renewal check.
     pub fn next_check(&self, now: SystemTime) -> Duration {
         let until = |then: SystemTime| then.duration_since(now).unwrap_or_default();
-        if now >= self.ends || now + CLOCK_SKEW_MAX < self.signed {
+        if now >= self.ends || !self.has_begun(now) {
             return CHECK_INTERVAL_MAX;
         }
         if self.is_due(now) {

@@ -16,7 +16,7 @@ use quorumfence_proto::status::{self, Detail};
 use quorumfence_proto::{RAFT_MESSAGE_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, pb};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, ConnectError, Status};
 
 use super::replication::Appends;
@@ -53,20 +53,33 @@ impl fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    fn tls(&self) -> Result<ClientTlsConfig, CredentialsError> {
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&self.ca_pem))
-            .identity(Identity::from_pem(&self.certificate_pem, &self.key_pem));
+    fn tls(&self) -> Result<Tls, CredentialsError> {
+        let config = ClientTlsConfig::new().identity(Identity::from_pem(&self.certificate_pem, &self.key_pem));
+        let verifier = super::controller_verifier(&self.ca_pem).map_err(|error| CredentialsError(error.into()))?;
         // Tonic reads the PEM when an endpoint is made: make one that is never dialled.
-        Endpoint::from_static("https://localhost:1").tls_config(tls.clone().domain_name("localhost"))?;
-        Ok(tls)
+        Endpoint::from_static("https://localhost:1")
+            .tls_config_with_verifier(config.clone().domain_name("localhost"), Arc::clone(&verifier))?;
+        Ok(Tls { config, verifier })
     }
+}
+
+/// The client side of mutual TLS.
+#[derive(Clone)]
+struct Tls {
+    config: ClientTlsConfig,
+    verifier: Arc<dyn rustls::client::danger::ServerCertVerifier>,
 }
 
 /// The credentials cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("the certificate, its key or the CA cannot be used; check the PEM files")]
-pub struct CredentialsError(#[from] tonic::transport::Error);
+pub struct CredentialsError(#[source] Box<dyn std::error::Error + Send + Sync>);
+
+impl From<tonic::transport::Error> for CredentialsError {
+    fn from(error: tonic::transport::Error) -> Self {
+        Self(error.into())
+    }
+}
 
 /// Calls peers over gRPC with mutual TLS. Dials lazily, again after every loss, and once per lane.
 #[derive(Clone)]
@@ -80,7 +93,7 @@ pub struct Grpc {
 }
 
 struct ConnectionPool {
-    tls: ClientTlsConfig,
+    tls: Tls,
     lanes: BTreeMap<(Peer, Lane), LaneClient>,
 }
 
@@ -143,13 +156,13 @@ impl Grpc {
     }
 
     /// Returns a client with a connection of its own, which it opens at its first call.
-    fn new_client(&self, peer: &Peer, tls: &ClientTlsConfig) -> Result<RaftClient<Channel>, CallError> {
+    fn new_client(&self, peer: &Peer, tls: &Tls) -> Result<RaftClient<Channel>, CallError> {
         Ok(RaftClient::new(self.new_channel(peer, tls)?)
             .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX))
     }
 
-    fn new_channel(&self, peer: &Peer, tls: &ClientTlsConfig) -> Result<Channel, CallError> {
+    fn new_channel(&self, peer: &Peer, tls: &Tls) -> Result<Channel, CallError> {
         let _inside = self.runtime.enter();
         dial(peer, tls, self.resolver).map_err(|error| CallError::Unreachable(chain(&error)))
     }
@@ -191,9 +204,10 @@ impl Grpc {
     }
 }
 
-fn dial(peer: &Peer, tls: &ClientTlsConfig, resolver: Resolver) -> Result<Channel, tonic::transport::Error> {
+fn dial(peer: &Peer, tls: &Tls, resolver: Resolver) -> Result<Channel, tonic::transport::Error> {
+    let config = tls.config.clone().domain_name(name::server_name(peer.id)).timeout(HANDSHAKE_TIMEOUT);
     let endpoint = Endpoint::from_shared(format!("https://{}", peer.address))?
-        .tls_config(tls.clone().domain_name(name::server_name(peer.id)).timeout(HANDSHAKE_TIMEOUT))?
+        .tls_config_with_verifier(config, Arc::clone(&tls.verifier))?
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true);

@@ -76,20 +76,42 @@ impl<E: Environment> Replica<E> {
     /// Two tests of one member MUST NOT overlap.
     pub async fn check_link(&self, listed: &Peer) -> Result<Millis, String> {
         let known = self.locate(listed);
-        let mut about_announced = String::new();
-        if let Some(address) = self.inner.peers.announced(listed.id)
-            && address != known.address
-        {
-            match self.exchange(&Peer { id: listed.id, address: address.clone() }).await {
-                Ok(took) => {
-                    tracing::info!(peer = %listed.id, address, "a controller has moved, and is reached at its new address");
-                    self.inner.peers.note_moved(listed, address);
-                    return Ok(took);
-                }
-                Err(why) => about_announced = format!("; at {address}, which it advertises: {why}"),
-            }
+        let at_known = self.exchange(&known).await;
+        let Some(address) = self.inner.peers.announced(listed.id).filter(|address| *address != known.address) else {
+            return at_known;
+        };
+        let announced = Peer { id: listed.id, address: address.clone() };
+        // While the member answers where it was, only the same process can be at the other address. Anything else is a
+        // copy, whose older log must not be held against the member.
+        if at_known.is_ok() && self.run_at(&announced).await != self.inner.peers.run(listed.id) {
+            return at_known;
         }
-        self.exchange(&known).await.map_err(|why| why + &about_announced)
+        match self.exchange(&announced).await {
+            Ok(took) => {
+                tracing::info!(peer = %listed.id, address, "a controller has moved, and is reached at its new address");
+                self.inner.peers.note_moved(listed, address);
+                Ok(took)
+            }
+            Err(why) => at_known.map_err(|first| format!("{first}; at {address}, which it advertises: {why}")),
+        }
+    }
+
+    /// Stops this replica if another process answers as this controller at the address that the log has for it.
+    pub async fn end_if_copy(&self) {
+        let Some(listed) = self.applied_members().peers.into_iter().find(|peer| peer.id == self.id()) else { return };
+        if self.run_at(&listed).await.is_some_and(|run| run != self.inner.introduction.run) {
+            self.inner.end.stop(format!(
+                "{} already runs at {}, so this is a copy of its directory, and takes no part. Leave it stopped; to add a \
+                 controller here, join in an empty directory",
+                listed.id, listed.address
+            ));
+        }
+    }
+
+    /// Returns which start of a controller answers at an address. It tells that controller nothing.
+    async fn run_at(&self, peer: &Peer) -> Option<u64> {
+        let reply = self.inner.transport.check_link(peer, pb::LinkTest::default(), LINK_DEADLINE).await;
+        Some(reply.ok()??.run)
     }
 
     async fn exchange(&self, peer: &Peer) -> Result<Millis, String> {
