@@ -21,6 +21,7 @@ mod failure_detector;
 mod follower_tasks;
 mod health;
 mod host_health;
+mod identity;
 mod kdump;
 mod leader;
 pub mod listed_servers;
@@ -120,6 +121,7 @@ impl<E: Environment> Controller<E> {
         *shared.followed() = *shared.replica.events().borrow();
         let now = shared.clock.now();
         shared.local().view.since = now;
+        shared.local().listening_since = now;
         shared.local().view.boot = boot;
         shared.local().judged = now;
         let tasks = vec![
@@ -176,7 +178,8 @@ impl<E: Environment> Controller<E> {
         &self.shared.replica
     }
 
-    /// Opens an agent session, replacing the host's previous one. `host` MUST come from the agent's certificate.
+    /// Opens an agent session. It replaces the host's previous one once its heartbeats count. `host` MUST come from the
+    /// agent's certificate.
     pub fn open_session(&self, host: HostId, backlog: Backlog) -> AgentSession<E> {
         AgentSession::begin(Arc::clone(&self.shared), host, backlog)
     }

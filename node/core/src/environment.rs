@@ -87,6 +87,11 @@ pub trait Probes: Clone + Send + Sync + 'static {
 
 /// How an agent reaches one controller.
 pub trait Link: Clone + Send + Sync + 'static {
+    /// Returns the addresses of this machine; none if they are not known.
+    fn own_addresses(&self) -> std::collections::BTreeSet<std::net::IpAddr> {
+        std::collections::BTreeSet::new()
+    }
+
     /// Carries messages both ways, in order, until the connection ends or the future is dropped.
     ///
     /// MUST NOT deliver a message of an earlier connection. May stay on a connection that is half open: the agent

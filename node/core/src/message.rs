@@ -1,5 +1,7 @@
 //! Messages between agents and controllers.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorumfence_machine::definitions::DefinitionReport;
@@ -30,6 +32,8 @@ pub enum AgentMessage {
     ListDisks,
     /// Its leftovers and snapshot records: sent to one controller, until the log has them.
     Definitions(DefinitionReport),
+    /// The addresses of its machine: sent at connect, and whenever they have changed.
+    Addresses(BTreeSet<IpAddr>),
 }
 
 /// One heartbeat.

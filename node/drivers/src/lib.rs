@@ -17,3 +17,5 @@ mod single_flight;
 pub mod store;
 pub mod tls;
 mod yaml;
+
+pub use self::route::own_addresses;

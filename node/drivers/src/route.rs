@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -30,6 +30,29 @@ pub(crate) fn is_own(server: &str) -> bool {
     let own = rustix::system::uname().nodename().to_string_lossy().to_lowercase();
     let server = server.to_lowercase();
     server == own || server.starts_with(&format!("{own}.")) || own.starts_with(&format!("{server}."))
+}
+
+/// Returns this host's addresses, without loopback and link-local ones; none if they cannot be read.
+pub fn own_addresses() -> BTreeSet<IpAddr> {
+    let Ok(v4) = fs::read_to_string("/proc/self/net/fib_trie") else { return BTreeSet::new() };
+    // The file is absent where IPv6 is switched off.
+    addresses_in(&v4, &fs::read_to_string("/proc/self/net/if_inet6").unwrap_or_default())
+}
+
+fn addresses_in(fib_trie: &str, if_inet6: &str) -> BTreeSet<IpAddr> {
+    let mut addresses = BTreeSet::new();
+    let mut leaf = None;
+    for line in fib_trie.lines().map(str::trim) {
+        if let Some(address) = line.strip_prefix("|-- ") {
+            leaf = address.parse::<IpAddr>().ok();
+        } else if line == "/32 host LOCAL" {
+            addresses.extend(leaf);
+        }
+    }
+    let v6 = if_inet6.lines().filter_map(|line| u128::from_str_radix(line.split(' ').next()?, 16).ok());
+    addresses.extend(v6.map(Ipv6Addr::from).filter(|address| !address.is_unicast_link_local()).map(IpAddr::from));
+    addresses.retain(|address| !address.is_loopback());
+    addresses
 }
 
 /// Compares network paths without waiting long for DNS.
@@ -130,5 +153,14 @@ mod tests {
         let own = ["192.0.2.5", "192.0.2.200", "198.51.100.1", "2001:db8::1"];
         let found = own.map(|address| interface_of(address.parse().unwrap(), table));
         assert_eq!(found, [Some("eno1"), Some("bond0.7"), None, Some("eno2")]);
+    }
+
+    #[test]
+    fn a_host_has_its_local_addresses_and_not_those_of_its_routes() {
+        let trie =
+            " |-- 127.0.0.1\n  /32 host LOCAL\n |-- 192.0.2.0\n  /24 link UNICAST\n |-- 192.0.2.7\n  /32 host LOCAL\n";
+        let v6 =
+            "fd000000000000000000000000000001 02 40 00 80 eth0\nfe800000000000000000000000000001 02 40 20 80 eth0\n";
+        assert_eq!(addresses_in(trie, v6), ["192.0.2.7", "fd00::1"].map(|address| address.parse().unwrap()).into());
     }
 }

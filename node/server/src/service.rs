@@ -50,6 +50,7 @@ pub mod timing;
 pub mod tokens;
 pub mod tolerance;
 pub mod upgrade;
+mod wall_clock;
 pub mod warnings;
 pub mod what_if;
 

@@ -17,6 +17,7 @@ mod enrolling;
 mod flooding;
 mod founding;
 mod hints;
+mod identity;
 mod input;
 mod joining;
 mod lab;

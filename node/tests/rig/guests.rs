@@ -8,6 +8,7 @@ mod disks;
 mod drain;
 mod fleet;
 mod guard;
+mod identity;
 mod leftovers;
 mod lifecycle;
 mod moves;

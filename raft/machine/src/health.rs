@@ -5,7 +5,7 @@
 //!
 //! | step | module | question |
 //! | --- | --- | --- |
-//! | 1 | `hosts` | What is the matter with each host right now? |
+//! | 1 | `agents`, `hosts` | What is the matter with each host right now? |
 //! | 2 | `assessment` | What would follow if each host failed now? |
 //! | 3 | `guests`, `reactions`, `servers` | What is the matter with each guest right now, and what will be done? |
 //! | 4 | `checks`, `digests` | Is anything set up in a way that would do harm, or weaken a fence? Do the controllers agree? |
@@ -15,6 +15,7 @@
 //! Invariant: a protected guest that would not be recovered has a finding that needs a person, is accepted, or has a
 //! deadline.
 
+mod agents;
 pub(crate) mod assessment;
 mod checks;
 mod desired;
@@ -36,6 +37,7 @@ mod triage;
 
 use std::collections::BTreeMap;
 
+pub use self::agents::{AgentRefusal, ConnectionFacts, RefusedAgent};
 pub use self::desired::DesiredStateReport;
 pub use self::digests::DigestComparison;
 pub use self::finding::{Finding, FindingKey, Subject, Urgency};
@@ -78,21 +80,23 @@ impl Health {
 
 /// Judges the cluster. The plans may be a little older than the state, and `history` is that of the last result.
 pub fn health(state: &State, inputs: &Inputs, plans: &LossPlans, history: &History) -> Health {
-    health_with_digests(state, inputs, &DigestComparison::default(), plans, history)
+    health_with_digests(state, inputs, &DigestComparison::default(), &ConnectionFacts::default(), plans, history)
 }
 
-/// Like [`health`], for a controller that has compared the members' digests.
+/// Like [`health`], for a controller that has compared the members' digests, and to which agents connect.
 pub fn health_with_digests(
     state: &State,
     inputs: &Inputs,
     digests: &DigestComparison,
+    connections: &ConnectionFacts,
     plans: &LossPlans,
     history: &History,
 ) -> Health {
     let mut findings = Findings::default();
     // Of two findings with one code and subject the first is kept, so the more exact ones come first: a host's own
     // trouble before its effect on the forecast, and the planner's reason before a guest's general one.
-    hosts::check(state, inputs, &mut findings);
+    agents::check(state, connections, &mut findings);
+    hosts::check(state, inputs, connections, &mut findings);
     let assessment = assessment::assess_each_host(state, &inputs.observations, plans, &mut findings);
     let mut guest_problems = state.guest_problems();
     guests::check(state, &guest_problems, &assessment, &mut findings);

@@ -1,6 +1,7 @@
 //! Controller connections: send heartbeats and reports, receive acknowledgements and orders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,6 +32,9 @@ const SILENCE_MIN: Millis = Millis(2000);
 /// controller at once.
 const BACK_OFF_FIRST: Millis = Millis(100);
 pub const BACK_OFF_MAX: Millis = Millis(2000);
+
+/// The machine's addresses are read again at every so many heartbeats.
+const ADDRESSES_EVERY: u64 = 30;
 
 /// Concurrent connections: the largest cluster, plus room for membership changes.
 const CONNECTIONS_MAX: usize = 16;
@@ -135,6 +139,8 @@ struct Connection<'a, E: AgentEnvironment> {
     disk_orders: Option<Arc<DiskOrders>>,
     /// The last entry that it had applied at its last acknowledgement.
     applied: Option<LogIndex>,
+    /// The addresses that it was sent last.
+    addresses: BTreeSet<IpAddr>,
 }
 
 impl<E: AgentEnvironment> Drop for Connection<'_, E> {
@@ -172,6 +178,7 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
             custody: None,
             disk_orders: None,
             applied: None,
+            addresses: BTreeSet::new(),
         }
     }
 
@@ -209,6 +216,9 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
     }
 
     fn beat(&mut self, now: Millis) -> bool {
+        if self.sequence.is_multiple_of(ADDRESSES_EVERY) {
+            self.send_addresses();
+        }
         self.sequence += 1;
         let stop = *self.shared.stopping.borrow();
         self.next_beat = now + if stop.is_some() { super::stop::INTERVAL } else { self.interval };
@@ -233,6 +243,13 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
             stop,
         };
         self.messages.try_send(AgentMessage::Beat(beat)).is_ok()
+    }
+
+    fn send_addresses(&mut self) {
+        let addresses = self.shared.link.own_addresses();
+        if addresses != self.addresses && self.messages.try_send(AgentMessage::Addresses(addresses.clone())).is_ok() {
+            self.addresses = addresses;
+        }
     }
 
     fn take_custody(&mut self, ack: Ack) {

@@ -5,8 +5,10 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use quorumfence_machine::health::RefusedAgent;
 use quorumfence_machine::{
     AgentReport, Answer, BootId, Custody, DiskOrders, HostId, InstanceId, LogIndex, Millis, PeerReading,
     QUESTION_DISKS_MAX, RECONNECT_TIME, State, inventory, late_after,
@@ -15,6 +17,7 @@ use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
 
 use super::disk_guard::Job;
+use super::identity::{Claim, Claimant};
 use super::local_state::{Disconnect, OrderKey, OutboundMessage, share_definitions};
 use super::renewals::Renewal;
 use super::{Backlog, Shared};
@@ -28,7 +31,13 @@ const OUTBOUND_MAX: usize = 256;
 pub struct AgentSession<E: Environment> {
     shared: Arc<Shared<E>>,
     host: HostId,
+    /// Zero, which no session has, until it is registered.
     session_id: u64,
+    /// What its registration needs, until its heartbeats count.
+    unregistered: Option<(mpsc::Sender<OutboundMessage>, Backlog)>,
+    claimant: Claimant,
+    /// Its last report, until its heartbeats count.
+    held_report: Option<Arc<AgentReport>>,
     outbound: mpsc::Receiver<OutboundMessage>,
     sent_controllers: Option<Arc<Controllers>>,
     /// Its last heartbeat.
@@ -80,11 +89,13 @@ impl<E: Environment> AgentSession<E> {
         let was_kept_waiting =
             shared.local().disconnected.get(&host).is_some_and(|disconnected| disconnected.was_kept_waiting);
         let overdue = was_kept_waiting.then(|| shared.clock.now());
-        let session_id = shared.local().add_session(&host, sender, backlog);
         Self {
             shared,
             host,
-            session_id,
+            session_id: 0,
+            unregistered: Some((sender, backlog)),
+            claimant: Claimant::default(),
+            held_report: None,
             outbound,
             sent_controllers: None,
             last: None,
@@ -95,6 +106,56 @@ impl<E: Environment> AgentSession<E> {
             custody_hash: None,
             disk_orders_hash: hash_of(&DiskOrders::default()),
         }
+    }
+
+    /// Tells the session where its agent connects from.
+    #[must_use]
+    pub fn coming_from(mut self, address: Option<IpAddr>) -> Self {
+        self.claimant.address = address.map(|address| address.to_canonical());
+        self
+    }
+
+    /// Returns whether a heartbeat of this boot counts for the host. The first that does registers the session.
+    fn counts(&mut self, boot: BootId) -> bool {
+        let now = self.shared.clock.now();
+        let refusal = self.shared.replica.read(|state| {
+            // This is every heartbeat of a healthy site.
+            let host =
+                state.host(&self.host).filter(|host| host.agent.as_ref().is_some_and(|agent| agent.boot != boot))?;
+            let local = &mut *self.shared.local();
+            let known_address = local.addresses.get(&self.host).copied();
+            let claim = Claim { host, boot, claimant: &self.claimant, known_address };
+            local.identities.judge(state, &local.view, &claim, now)
+        });
+        if let Some(why) = refusal {
+            let mut local = self.shared.local();
+            // A report has shown only now that it is another machine.
+            local.remove_session(&self.host, self.session_id);
+            local.watchlist.refused(&self.host, now);
+            local.identities.refuse(RefusedAgent { host: self.host.clone(), address: self.claimant.address, why }, now);
+            return false;
+        }
+        if let Some((sender, backlog)) = self.unregistered.take() {
+            let mut local = self.shared.local();
+            self.session_id = local.add_session(&self.host, sender, backlog);
+            local.identities.accept(&self.host, &self.claimant);
+            local.addresses.extend(self.claimant.address.map(|address| (self.host.clone(), address)));
+            self.custody_at = None;
+        }
+        true
+    }
+
+    /// Answers a heartbeat that does not count. The agent learns where its guests belong, and gets no storage to write
+    /// its heartbeats to.
+    fn acknowledge_claim(&mut self, beat: &Beat) -> Ack {
+        let applied = *self.shared.replica.applied().borrow();
+        let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot, beat.sequence));
+        let mut ack = self.acknowledge(beat, &facts, applied);
+        if let Some(custody) = &mut ack.custody {
+            Arc::make_mut(custody).storage = None;
+            self.custody_hash = None;
+        }
+        Ack { watch: Vec::new(), ..ack }
     }
 
     /// Waits for the next unsolicited message to the agent. Cancel-safe.
@@ -118,8 +179,31 @@ impl<E: Environment> AgentSession<E> {
     /// Handles a message that has just arrived, and returns the reply.
     pub fn receive(&mut self, message: AgentMessage) -> Option<ControllerMessage> {
         match message {
-            AgentMessage::Beat(beat) => return Some(ControllerMessage::Ack(self.beat(beat))),
-            AgentMessage::Report(report) => self.report(report),
+            AgentMessage::Beat(beat) if !self.counts(beat.boot) => {
+                return Some(ControllerMessage::Ack(self.acknowledge_claim(&beat)));
+            }
+            AgentMessage::Beat(beat) => {
+                let ack = self.beat(beat);
+                self.held_report.take().into_iter().for_each(|report| self.report(report));
+                return Some(ControllerMessage::Ack(ack));
+            }
+            AgentMessage::Report(report) => {
+                self.claimant.machine = report.system_uuid;
+                if self.counts(report.boot) {
+                    self.held_report = None;
+                    self.report(report);
+                } else {
+                    self.held_report = Some(report);
+                }
+            }
+            AgentMessage::Addresses(addresses) => {
+                self.claimant.own_addresses = addresses;
+                if self.unregistered.is_none() {
+                    self.shared.local().identities.note_addresses(&self.host, &self.claimant);
+                }
+            }
+            // Nothing else that a claimant sends is taken.
+            _ if self.unregistered.is_some() => {}
             AgentMessage::Answer(answer) => self.answer(answer),
             AgentMessage::Peers(readings) => self.peers(&readings),
             AgentMessage::Renew(asked) => {

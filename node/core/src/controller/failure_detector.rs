@@ -17,14 +17,15 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{
-    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, PartialFailure, Power, Settings, State,
-    UnlistedHosts, Verdict, Version, Vote,
+    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, PartialFailure, Power, RECONNECT_TIME,
+    Settings, State, UnlistedHosts, Verdict, Version, Vote,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, Members, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
 
 use self::overload_guard::OverloadGuard;
 use self::pending_votes::PendingVotes;
+use super::identity;
 use super::probes::trust::TrustMonitor;
 use super::probes::{bmc, network};
 use crate::controller::{LocalState, NewTimelineEvent, Shared, TimelineKind};
@@ -72,6 +73,9 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
             Some(cast) = detector.casts.next(), if !detector.casts.is_empty() => detector.cast(cast),
             Some(result) = detector.bmc_probes.next(), if !detector.bmc_probes.is_empty() => detector.on_bmc_result(result),
             Some(result) = detector.network_probes.next(), if !detector.network_probes.is_empty() => detector.on_network_result(&result),
+            Some(result) = detector.old_address_probes.next(), if !detector.old_address_probes.is_empty() => {
+                detector.shared.local().identities.probed(&result, detector.shared.clock.now());
+            }
             Some(()) = detector.findings.next(), if !detector.findings.is_empty() => {}
             changed = events.changed() => match changed {
                 Ok(()) => detector.shared.follow_events(),
@@ -105,6 +109,8 @@ struct FailureDetector<E: Environment> {
     findings: FuturesUnordered<BoxFuture<'static, ()>>,
     network: network::Scheduler,
     network_probes: FuturesUnordered<BoxFuture<'static, network::ProbeResult>>,
+    /// Probes of the addresses that hosts had before a new boot.
+    old_address_probes: FuturesUnordered<BoxFuture<'static, (HostId, bool)>>,
     suspected: Vec<HostId>,
     /// The applied index at the last search for missing inventories.
     unlisted_at: Option<LogIndex>,
@@ -112,6 +118,7 @@ struct FailureDetector<E: Environment> {
     compared_under: Version,
     unlisted: UnlistedHosts,
     leader: Option<ControllerId>,
+    leaderless_since: Option<Millis>,
     last_judgement: Millis,
     /// Earliest time at which new evidence triggers a judgement.
     earliest_judgement: Millis,
@@ -146,11 +153,13 @@ impl<E: Environment> FailureDetector<E> {
             findings: FuturesUnordered::new(),
             network: network::Scheduler::default(),
             network_probes: FuturesUnordered::new(),
+            old_address_probes: FuturesUnordered::new(),
             suspected: Vec::new(),
             unlisted_at: None,
             compared_under: Version::FIRST,
             unlisted: UnlistedHosts::default(),
             leader,
+            leaderless_since: leader.is_none().then_some(now),
             last_judgement: now,
             earliest_judgement: now,
             next_judgement: now,
@@ -170,8 +179,10 @@ impl<E: Environment> FailureDetector<E> {
 
     fn tick(&mut self, now: Millis) {
         if now - self.last_judgement > self.tick.times(TICKS_MISSED_MAX) {
-            tracing::warn!(paused = %(now - self.last_judgement), "this controller was paused; heartbeat timeouts start over");
-            self.shared.local().view.since = now;
+            tracing::warn!(paused = %(now - self.last_judgement), "this controller was paused; that time does not count as any host's silence");
+            let mut local = self.shared.local();
+            local.listening_since = now;
+            local.resume_watch(self.last_judgement, now);
         }
         self.follow_members(now);
         self.check_inventories();
@@ -200,6 +211,10 @@ impl<E: Environment> FailureDetector<E> {
         }
         for request in judged.network {
             self.network_probes.push(network::probe(self.shared.probes.clone(), request).boxed());
+        }
+        let old_addresses = self.shared.local().identities.due_probes(now);
+        for (host, address) in old_addresses {
+            self.old_address_probes.push(identity::probe(self.shared.probes.clone(), host, address).boxed());
         }
     }
 
@@ -395,12 +410,19 @@ impl<E: Environment> FailureDetector<E> {
     /// Silence during an election is not a host's silence (rule 19 in deploy/docs/safety.md).
     fn follow_leader(&mut self, leadership: &Receiver<Leadership>) {
         let leader = leadership.borrow().leader.as_ref().map(|leader| leader.id);
-        if leader.is_none() || leader == self.leader {
+        let now = self.shared.clock.now();
+        if leader.is_none() {
+            self.leaderless_since.get_or_insert(now);
+            return;
+        }
+        let leaderless_since = self.leaderless_since.take().unwrap_or(now);
+        if leader == self.leader {
             return;
         }
         self.shared.local().local_counters.leader_changes += u64::from(self.leader.is_some());
         self.leader = leader;
-        self.shared.local().view.since = self.shared.clock.now();
+        // Whatever ended the last leader's term began before this controller noticed it.
+        self.shared.local().resume_watch(leaderless_since - RECONNECT_TIME, now);
     }
 
     fn follow_members(&mut self, now: Millis) {

@@ -315,9 +315,8 @@ impl<E: Environment> LeaderTerm<E> {
         if room == 0 {
             return Vec::new();
         }
-        let suspect_after = state.settings().suspect_after;
         let is_news = |host: &HostId, report: &AgentReport| {
-            local.is_report_current(host, report, suspect_after, now) && differs(state, host, report)
+            local.is_report_current(state, host, report, now) && differs(state, host, report)
         };
         self.forwarded.retain(|host, _| local.reports.get(host).is_some_and(|report| is_news(host, report)));
         let mut reports = Vec::new();

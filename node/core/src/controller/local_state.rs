@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::identity::Identities;
 use super::observation::LevelChecks;
 use super::probes::bmc::Pace;
 use super::segment_storage::SegmentStorageCache;
 use quorumfence_machine::{
-    Agenda, AgentReport, Answer, CephAccess, DiskIndex, Event, GuestEvent, HostEvent, HostId, InstanceId, LeaseAnswer,
-    LogIndex, Millis, Order, Outcome, State, Token, View, Watchlist, inventory,
+    Agenda, AgentReport, Answer, BootId, CephAccess, DiskIndex, Event, GuestEvent, Host, HostEvent, HostId, HostState,
+    InstanceId, LeaseAnswer, LogIndex, Millis, Order, Outcome, State, Token, View, Watchlist, inventory,
 };
 use tokio::sync::mpsc;
 
@@ -28,6 +29,8 @@ pub struct LocalState {
     pub(crate) watchlist: Watchlist,
     /// The hosts that have opened a session since the failure detector last ran.
     pub(crate) connected: BTreeSet<HostId>,
+    /// When this controller started, or last went on after a pause.
+    pub(crate) listening_since: Millis,
     /// When the failure detector last ran.
     pub(crate) judged: Millis,
     /// When the acceptor thread last ran; `None` if there is no such thread.
@@ -79,6 +82,7 @@ pub struct LocalState {
     pub(crate) witnesses: BTreeMap<HostId, Vec<HostId>>,
     /// The address from which each host's agent connected last.
     pub(crate) addresses: BTreeMap<HostId, IpAddr>,
+    pub(crate) identities: Identities,
     /// The members of the group.
     pub(crate) peers: Arc<Controllers>,
     /// Counters for metrics.
@@ -137,6 +141,12 @@ pub(crate) struct OrderKey {
 }
 
 impl LocalState {
+    /// Notes the end of a period in which this controller may not have heard hosts.
+    pub(crate) fn resume_watch(&mut self, interrupted_at: Millis, now: Millis) {
+        self.view.since = now;
+        self.watchlist.interrupted(interrupted_at, now);
+    }
+
     /// Registers a session and returns its id. Dropping the previous session's sender ends that session.
     pub(crate) fn add_session(
         &mut self,
@@ -184,16 +194,18 @@ impl LocalState {
     }
 
     /// Returns whether the host has a recent heartbeat from this report's boot. A half-open connection may have left a
-    /// stale report behind.
-    pub(crate) fn is_report_current(
-        &self,
-        host: &HostId,
-        report: &AgentReport,
-        suspect_after: Millis,
-        now: Millis,
-    ) -> bool {
+    /// stale report behind. And a new boot may be a copy's while a majority still hears the boot before.
+    pub(crate) fn is_report_current(&self, state: &State, host: &HostId, report: &AgentReport, now: Millis) -> bool {
         let beat = self.view.hosts.get(host).and_then(|observation| observation.heartbeat);
+        let suspect_after = state.cluster().map_or(Millis::ZERO, |cluster| cluster.settings.suspect_after);
+        // After its own start or pause, this controller first gives the admitted boot the time to be heard.
+        let ends_admitted_boot = state
+            .host(host)
+            .and_then(|host| host.up_boot().or(lost_boot(host)))
+            .is_some_and(|boot| boot != report.boot);
         beat.is_some_and(|beat| beat.boot == report.boot && now - beat.at <= suspect_after)
+            && (!ends_admitted_boot || now - self.listening_since > suspect_after)
+            && !state.hears_boot_before(host, report.boot)
     }
 
     /// Returns whether a heartbeat arriving now is late, and an outage check is due.
@@ -317,6 +329,7 @@ impl LocalState {
             self.paces.remove(host);
             self.timer_problems.remove(host);
             self.addresses.remove(host);
+            self.identities.forget(host);
             self.probes.remove(host);
             self.sessions.remove(host);
             self.drop_report(host);
@@ -328,6 +341,10 @@ impl LocalState {
         self.closed = true;
         self.sessions.clear();
     }
+}
+
+fn lost_boot(host: &Host) -> Option<BootId> {
+    if let HostState::Lost { boot, .. } = host.state { Some(boot) } else { None }
 }
 
 /// Shares equal definitions and details between a report and the state: they are much of a controller's memory.

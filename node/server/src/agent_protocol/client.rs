@@ -5,13 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorumfence_machine::{ControllerId, Doubt, Holding, InstanceId, Outcome, RECONNECT_TIME};
-use quorumfence_node_client::dial::{connect, connect_agent, is_foreign};
+use quorumfence_node_client::dial::{connect_agent, connect_as, is_foreign};
 use quorumfence_node_client::renewal::unknown_ca_advice;
 use quorumfence_node_core::agent::BACK_OFF_MAX;
 use quorumfence_node_core::environment::{Link, LinkError};
 use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
 use quorumfence_node_pki::current::CurrentIdentity;
-use quorumfence_node_pki::identity;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::{agent_frame, controller_frame, holder_answer};
 use quorumfence_raft::Peer;
@@ -64,8 +63,7 @@ impl TlsLink {
 
     /// Opens a connection for gRPC.
     pub(crate) async fn dial(&self, controller: &Peer) -> Result<Channel, Status> {
-        let tls = self.identity.get().client_tls(&identity::Peer::Controller(controller.id));
-        connect(&controller.address, tls, CONNECT_TIMEOUT).await
+        connect_as(&self.identity.get(), controller.id, &controller.address, CONNECT_TIMEOUT).await
     }
 
     async fn call(&self, controller: &Peer) -> Result<TlsStream<TcpStream>, LinkError> {
@@ -102,6 +100,10 @@ impl TlsLink {
 }
 
 impl Link for TlsLink {
+    fn own_addresses(&self) -> std::collections::BTreeSet<std::net::IpAddr> {
+        quorumfence_drivers::own_addresses()
+    }
+
     async fn run_session(
         &self,
         controller: &Peer,

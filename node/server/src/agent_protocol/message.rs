@@ -33,6 +33,9 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
         AgentMessage::DiskQuestion(number, question) => FromAgent::DiskQuestion((number, question).into()),
         AgentMessage::ListDisks => FromAgent::ListDisks(pb::Unit {}),
         AgentMessage::Definitions(report) => FromAgent::Definitions(report.into()),
+        AgentMessage::Addresses(addresses) => FromAgent::Addresses(pb::MachineAddresses {
+            addresses: addresses.iter().map(ToString::to_string).collect(),
+        }),
         AgentMessage::Answer(answer) => FromAgent::Answer(answer.into()),
         AgentMessage::Peers(readings) => {
             FromAgent::Peers(pb::PeerReadings { readings: readings.into_iter().map(Into::into).collect() })
@@ -40,6 +43,9 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
     };
     pb::AgentMessage { kind: Some(kind) }
 }
+
+/// The addresses of a machine with more than this many count as unknown.
+const ADDRESSES_MAX: usize = 1024;
 
 /// Decodes an agent's message; `None` for a kind from a newer version.
 pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>, Error> {
@@ -64,6 +70,11 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
         }
         Some(FromAgent::ListDisks(pb::Unit {})) => Some(AgentMessage::ListDisks),
         Some(FromAgent::Definitions(report)) => Some(AgentMessage::Definitions(report.try_into()?)),
+        Some(FromAgent::Addresses(pb::MachineAddresses { addresses })) => {
+            // A part of the list would make a right ping address look wrong.
+            let parsed = addresses.iter().map(|address| address.parse().ok()).collect::<Option<_>>();
+            Some(AgentMessage::Addresses(parsed.filter(|_| addresses.len() <= ADDRESSES_MAX).unwrap_or_default()))
+        }
         Some(FromAgent::Answer(answer)) => Some(AgentMessage::Answer(answer.try_into()?)),
         Some(FromAgent::Peers(peers)) => Some(AgentMessage::Peers(convert::list(peers.readings, "peers.readings")?)),
         None => None,

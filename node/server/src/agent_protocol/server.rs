@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::io;
 use std::mem::take;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,10 +18,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use quorumfence_machine::health::{AgentRefusal, RefusedAgent};
 use quorumfence_machine::{HEARTBEAT_INTERVAL_MAX, HostId, InstanceId, Millis};
 use quorumfence_node_core::controller::{AgentSession, Backlog};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
+use quorumfence_node_pki::claims::CertClaims;
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::presented::PeerCredentials;
 use quorumfence_proto::pb::{agent_frame, controller_frame, holder_answer};
@@ -82,11 +85,10 @@ pub(crate) async fn serve<E: Environment, S>(
 {
     let mut frames = Frames::new(stream);
     // One-off steps are boxed: a task's future is as large as its largest step for its whole life.
-    let from = presented.tls().get_ref().remote_addr();
-    let ended = match admit(&node, presented).boxed().await {
+    let from = presented.tls().get_ref().remote_addr().map(|from| from.ip().to_canonical());
+    let ended = match admit(&node, presented, from).boxed().await {
         Ok(host) => {
-            from.into_iter().for_each(|from| node.controller.note_address(&host, from.ip()));
-            let mut connection = AgentConnection::new(node, host, unread);
+            let mut connection = AgentConnection::new(node, host, from, unread);
             let Err(ended) = connection.run(&mut frames).await;
             connection.log_close(&ended);
             if let Some(session) = connection.session.take().filter(|_| ended.is_by_the_agent()) {
@@ -107,13 +109,25 @@ pub(crate) async fn serve<E: Environment, S>(
     }
 }
 
-/// Authenticates the peer as an agent and returns its host.
-async fn admit<E: Environment>(node: &Node<E>, presented: PeerCredentials) -> Result<HostId, CloseReason> {
-    let claims = presented.claims().map_err(|error| CloseReason::Refused(error.to_string()))?;
+/// Authenticates the peer as an agent and returns its host. An agent that is refused becomes a finding.
+async fn admit<E: Environment>(
+    node: &Node<E>,
+    presented: PeerCredentials,
+    address: Option<IpAddr>,
+) -> Result<HostId, CloseReason> {
+    let refuse_certificate = |claims: Option<&CertClaims>, words: String| {
+        if let Some(Peer::Agent(host)) = claims.map(|claims| &claims.peer) {
+            let why = AgentRefusal::Certificate(words.clone());
+            node.controller.note_refusal(RefusedAgent { host: host.clone(), address, why });
+        }
+        CloseReason::Refused(words)
+    };
+    let claims = presented.claims().map_err(|error| refuse_certificate(presented.expired(), error.to_string()))?;
     let claims = claims.ok_or_else(|| {
         CloseReason::Refused("the agent protocol needs an agent's certificate, and none was shown".into())
     })?;
-    node.revocations.admit(claims).map_err(|revoked| CloseReason::Refused(revoked.to_string()))?;
+    node.revocations.admit(claims).map_err(|revoked| refuse_certificate(Some(claims), revoked.to_string()))?;
+    node.note_certificate_in_force(claims.validity);
     let Peer::Agent(host) = &claims.peer else {
         return Err(CloseReason::Refused(format!(
             "this protocol is for agents, and the certificate is {}'s",
@@ -126,6 +140,7 @@ async fn admit<E: Environment>(node: &Node<E>, presented: PeerCredentials) -> Re
         replica.linearizable().boxed().await?;
     }
     if replica.read(|state| state.host(host).is_none()) {
+        node.controller.note_refusal(RefusedAgent { host: host.clone(), address, why: AgentRefusal::UnknownHost });
         return Err(CloseReason::Refused(format!("host {host} is not in the log; join it again")));
     }
     Ok(host.clone())
@@ -134,6 +149,7 @@ async fn admit<E: Environment>(node: &Node<E>, presented: PeerCredentials) -> Re
 struct AgentConnection<E: Environment> {
     node: Arc<Node<E>>,
     host: HostId,
+    from: Option<IpAddr>,
     /// Opened by the first message. A query-only connection does not replace the host's session.
     session: Option<AgentSession<E>>,
     /// Moved into the session when that opens.
@@ -148,13 +164,24 @@ struct AgentConnection<E: Environment> {
 }
 
 impl<E: Environment> AgentConnection<E> {
-    fn new(node: Arc<Node<E>>, host: HostId, unread: Backlog) -> Self {
+    fn new(node: Arc<Node<E>>, host: HostId, from: Option<IpAddr>, unread: Backlog) -> Self {
         let is_busy = Arc::new(AtomicBool::new(true));
         let busy = Arc::clone(&is_busy);
         // Checked in the order in which a heartbeat passes through them.
         let backlog = Backlog::new(move || unread.has_unread() || busy.load(Ordering::SeqCst));
         let (questions, rate_limiter, seal) = Default::default();
-        Self { node, host, session: None, backlog, is_busy, questions, rate_limiter, seal, interval: Duration::ZERO }
+        Self {
+            node,
+            host,
+            from,
+            session: None,
+            backlog,
+            is_busy,
+            questions,
+            rate_limiter,
+            seal,
+            interval: Duration::ZERO,
+        }
     }
 
     async fn run<S: AsyncRead + AsyncWrite + Unpin>(
@@ -205,8 +232,9 @@ impl<E: Environment> AgentConnection<E> {
             self.interval = beat.next_within.min(HEARTBEAT_INTERVAL_MAX).into();
         }
         let Node { controller, cluster_key, .. } = &*self.node;
-        let session =
-            self.session.get_or_insert_with(|| controller.open_session(self.host.clone(), take(&mut self.backlog)));
+        let session = self.session.get_or_insert_with(|| {
+            controller.open_session(self.host.clone(), take(&mut self.backlog)).coming_from(self.from)
+        });
         let message = seal::seal_copy::<E>(cluster_key, message);
         let passed = self.seal.pass(cluster_key, controller.replica().version(), message);
         // Of these only the last can be a heartbeat, and nothing else is answered.

@@ -1,5 +1,6 @@
 //! Controller daemon: connects the data directory, the store and the ports to the controller's loops.
 
+mod copies;
 #[doc(hidden)]
 pub mod embedded;
 mod error;
@@ -239,6 +240,7 @@ fn start_tasks<E: DaemonEnvironment>(
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(crate::notify::run(Arc::clone(node)));
+    tasks.spawn(copies::follow(node.controller.replica().clone()));
     tasks.spawn(last_heard::follow(Arc::clone(node), config.data_dir.join("last-heard.json")));
     tasks.spawn(crate::service::tolerance::follow(Arc::clone(node)));
     tasks.spawn(crate::service::protection::follow(Arc::clone(node)));

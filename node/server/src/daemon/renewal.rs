@@ -7,15 +7,15 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt;
 use quorumfence_machine::{Actor, LogIndex};
-use quorumfence_node_client::dial::{connect, is_foreign};
+use quorumfence_node_client::dial::{connect_as, is_foreign};
 use quorumfence_node_client::renewal::{RenewalError, request_certificate, unknown_ca_advice};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::authority::Authority;
 use quorumfence_node_pki::current::CurrentIdentity;
+use quorumfence_node_pki::directory;
 use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
 use quorumfence_node_pki::identity::Identity;
 use quorumfence_node_pki::revocation::CertificateRecords;
-use quorumfence_node_pki::{directory, identity};
 use quorumfence_raft::{Credentials, Grpc, Peer};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -48,7 +48,8 @@ pub(crate) fn valid_identity(
 ) -> Result<Identity, directory::Error> {
     let identity = directory.identity()?;
     let now = SystemTime::now();
-    if !identity.validity().is_due(now) {
+    // Whether one that has not begun shows a wrong clock is known only once agents have connected.
+    if now < identity.validity().renewal() {
         return Ok(identity);
     }
     tracing::info!(until = identity.validity().until(), "this controller signs its next certificate");
@@ -57,9 +58,18 @@ pub(crate) fn valid_identity(
 
 /// Renews a controller's certificate whenever it is time.
 pub(crate) async fn run_controller<E: Environment>(node: Arc<Node<E>>, directory: ControllerDirectory, peers: Grpc) {
+    let me = Actor::Controller(node.description.controller);
+    let wanted = |records: &Arc<CertificateRecords>| {
+        records.get(&me).and_then(|row| row.renewed).max(node.revocations.authority_changed())
+    };
     let next = || {
+        let is_ordered =
+            RenewalRequests { changes: node.revocations.records(), read: wanted }.applies_to(&node.identity.get());
         let (node, directory, peers) = (Arc::clone(&node), directory.clone(), peers.clone());
         async move {
+            if !is_ordered {
+                node.check_clock()?;
+            }
             let as_of = node.controller.replica().read(|state| state.cluster().map_or(LogIndex(0), |row| row.applied));
             let (as_of, authority) = (as_of.max(node.signer.as_of), node.authority()?);
             trust_at_once(&node.identity, &authority, &peers)?;
@@ -67,10 +77,6 @@ pub(crate) async fn run_controller<E: Environment>(node: Arc<Node<E>>, directory
             peers.renew(&credentials(&next))?;
             Ok::<_, RenewalError>(next)
         }
-    };
-    let me = Actor::Controller(node.description.controller);
-    let wanted = |records: &Arc<CertificateRecords>| {
-        records.get(&me).and_then(|row| row.renewed).max(node.revocations.authority_changed())
     };
     let others = || {
         let all = node.controller.replica().read(|state| state.controllers().cloned().collect::<Vec<_>>());
@@ -164,8 +170,7 @@ async fn announce_certificate(identity: &CurrentIdentity, controllers: impl Fn()
             for controller in
                 controllers().into_iter().filter(|controller| !known.contains(controller)).collect::<Vec<_>>()
             {
-                let tls = shown.client_tls(&identity::Peer::Controller(controller.id));
-                match connect(&controller.address, tls, ANNOUNCE_TIMEOUT).await {
+                match connect_as(&shown, controller.id, &controller.address, ANNOUNCE_TIMEOUT).await {
                     Ok(_) => known.push(controller),
                     Err(error) if is_foreign(&error) && !foreign.contains(&controller) => {
                         tracing::error!(controller = %controller.id, "{}", unknown_ca_advice(shown.peer()));

@@ -1,6 +1,6 @@
 //! Dry runs: applies a change to a copy of the state and reports what the leader would decide next.
 
-use quorumfence_machine::{Actor, Change, Event, Rejected, RequestId, Version};
+use quorumfence_machine::{Actor, Change, Event, GuestAction, Rejected, RequestId, Version};
 use quorumfence_node_core::controller::{Controller, DryRunResult};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::foresee_request::Wish;
@@ -72,6 +72,9 @@ async fn dispatch<E: Environment>(
     }
     if let Change::HostConfirmDead { host, .. } = &change {
         lifecycle::check_no_fresh_writes(node, host)?;
+    }
+    if let Change::InstanceRequest { action: GuestAction::ConfirmDisks, .. } = &change {
+        super::instances::check_no_unknown_host(node).await?;
     }
     if let Change::Placement(change) = &change {
         super::placement::check(node, change).await?;

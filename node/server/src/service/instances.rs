@@ -9,7 +9,10 @@ use quorumfence_drivers::hypervisor::correction::removed_paths;
 use quorumfence_drivers::hypervisor::definition;
 use quorumfence_drivers::hypervisor::record::Record;
 use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::RECONNECT_TIME;
 use quorumfence_machine::health::GuestState;
+use quorumfence_machine::health::{AgentRefusal, RefusedAgent};
+use quorumfence_machine::protection::Code;
 use quorumfence_machine::{
     Change, Correction, DrainStep, GuestAction, HostId, Instance, InstanceId, InstanceState, Obstacle, Parking,
     Rejected, State, obstacle, pinned, plan_drain, plan_move,
@@ -17,6 +20,7 @@ use quorumfence_machine::{
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::Presence;
 use quorumfence_proto::{convert, pb};
+use quorumfence_raft::Clock;
 
 use super::mutation::propose_with_reason;
 use super::placement::broken_rules;
@@ -65,8 +69,31 @@ pub async fn act<E: Environment>(
     if let GuestAction::Correct(correction) = &mut action {
         check_and_seal(node, instance, correction).await?;
     }
+    if action == GuestAction::ConfirmDisks {
+        check_no_unknown_host(node).await?;
+    }
     let change = Change::InstanceRequest { instance, action };
     propose_with_reason(node, by, mutation.as_ref(), change).await
+}
+
+/// Refuses while a host that the restored log lacks may be running guests (rule 65 in deploy/docs/safety.md).
+pub(super) async fn check_no_unknown_host<E: Environment>(node: &Node<E>) -> Result<(), Error> {
+    // Right after the restored controller's start, agents have not found it yet.
+    tokio::time::sleep((RECONNECT_TIME - node.controller.listening_for()).into()).await;
+    let wall = node.clock.wall();
+    for RefusedAgent { host, why, .. } in node.controller.connection_facts().refused {
+        let code = Code::AgentRefused.name();
+        let is_accepted = node.controller.replica().read(|state| state.acceptance(code, host.as_str(), wall).is_some());
+        if why == AgentRefusal::UnknownHost && !is_accepted {
+            return Err(Rejected::Conflict(format!(
+                "{host} has a valid certificate, but the cluster does not know that host, and it may be running these \
+                 guests. Run 'quorumfence agent join --again' there. If it runs no guests, run 'quorumfence finding accept \
+                 {code} {host}'"
+            ))
+            .into());
+        }
+    }
+    Ok(())
 }
 
 /// The log cannot read definitions, so it relies on this check.

@@ -104,6 +104,7 @@ impl<E: Environment> Node<E> {
             // The id is not assigned yet; a request that can be signed for one id can be signed for any.
             Joiner::Controller { .. } => Peer::Controller(self.controller.replica().id()),
         };
+        self.check_clock()?;
         let trial = self.authority()?.sign(csr_pem, &peer, SystemTime::now(), LogIndex(0));
         trial.map(drop).map_err(|error| Error::InvalidArgument(error.to_string()))
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::join5;
 use futures_util::stream::{self, BoxStream};
-use quorumfence_machine::health::{self, DigestComparison, Health, History, Inputs};
+use quorumfence_machine::health::{self, ConnectionFacts, DigestComparison, Health, History, Inputs};
 use quorumfence_machine::protection::{Code, Finding, FindingChange, HostFailure, LossPlans, Observations, Scope};
 use quorumfence_machine::{Change, HostId, InstanceId, IntegrationId, LogIndex, Millis, State};
 use quorumfence_node_client::view::finding::grouped;
@@ -72,6 +72,7 @@ pub struct Assessor {
     plans: plans::Planner,
     digests: digests::Comparison,
     pub(crate) observer: observe::Observer,
+    pub(super) clock: super::wall_clock::ClockEvidence,
     /// When the failures of each target in [`Node::delivery_failures`] began. Only lasting ones become a finding.
     pub(crate) deliveries_failing_since: watch::Sender<BTreeMap<IntegrationId, Millis>>,
 }
@@ -126,6 +127,7 @@ impl Protection {
         let listing = Listing::of(node);
         node.controller.note_servers(listing.stale.is_none().then(|| Arc::clone(&listing.servers)));
         let digests = assessor.digests.get();
+        let (controller, early_clock) = (node.controller.clone(), node.early_clock());
         let (replica, planner) = (node.controller.replica().clone(), assessor.plans.clone());
         let made = tokio::task::spawn_blocking(move || {
             let state = replica.read(|state| {
@@ -138,7 +140,9 @@ impl Protection {
             observe::add_servers(&mut inputs.observations, &state, &listing);
             add_device_facts(&mut inputs, &state);
             let plans = planner.plans(&state, inputs.observations.unusable_targets(&state));
-            let judged = Self::of(state, inputs, &digests, &plans, &earlier.health.history);
+            let mut connections = controller.connection_facts();
+            connections.early_clock = early_clock.map(|by| (replica.id(), by));
+            let judged = Self::of(state, inputs, &digests, &connections, &plans, &earlier.health.history);
             Arc::new(Self { began: Some(began), listing, ..judged })
         });
         let protection = made.await.map_err(|error| Error::Internal(format!("the assessment failed: {error}")))?;
@@ -151,10 +155,11 @@ impl Protection {
         state: Arc<State>,
         inputs: Inputs,
         digests: &DigestComparison,
+        connections: &ConnectionFacts,
         plans: &LossPlans,
         history: &History,
     ) -> Self {
-        let health = health::health_with_digests(&state, &inputs, digests, plans, history);
+        let health = health::health_with_digests(&state, &inputs, digests, connections, plans, history);
         Self {
             unusable_targets: inputs.observations.unusable_targets(&state),
             state,

@@ -63,6 +63,7 @@ pub async fn renew<E: Environment>(
     if !chain.is_some_and(|chain| is_signed_by(&chain, authority.certificate_pem())) {
         return Err(Error::PermissionDenied("the certificate's authority was retired; join again with a token".into()));
     }
+    node.check_clock()?;
     let signed = authority.sign(&request.csr_pem, peer, SystemTime::now(), as_of);
     let certificate_pem = signed.map_err(|error| Error::InvalidArgument(error.to_string()))?;
     if is_expired {

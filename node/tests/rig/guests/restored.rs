@@ -1,7 +1,7 @@
 //! Guests after the loss of a quorum, by the steps of deploy/docs/operations/backup.md.
 
 use super::arrival::migrate;
-use crate::site::{Site, has, until};
+use crate::site::{PROGRAM, Site, has, until};
 use crate::writer::{file_disk, sh, writer};
 
 #[test]
@@ -70,4 +70,39 @@ fn a_backup_is_restored_at_another_address_and_a_guest_that_has_moved_since_is_a
     site.turns_green();
     site.kill(3);
     until(|| [1, 2].map(|host| site.output(host, "db")), |outputs| outputs.iter().any(|output| output.ends_with('2')));
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn disks_are_not_confirmed_while_a_host_that_the_backup_lacks_may_run_the_guest() {
+    let mut site = Site::armed();
+    site.start_writer("db", &file_disk(&site.image("db")));
+    let late = site.shared("late");
+    let backup = site.shared("demo.backup");
+    site.run(&format!("cluster backup {backup}"));
+    let (old, new) = (format!("{}:7421", site.0.rig().bridge_address()), format!("{}:7420", site.host(1).address()));
+    let token = site.run("token create --role agent -o json");
+    let token =
+        serde_json::from_str::<serde_json::Value>(&token).unwrap()["items"][0]["token"].as_str().unwrap().to_string();
+    site.run(&format!(
+        "agent join --token {token} --controller {old} --host host4 --data-dir {late} --hypervisor test:///default"
+    ));
+    site.0.controllers().into_iter().for_each(|id| site.0.kill(id).unwrap());
+    site.sh(2, "virsh destroy db");
+
+    let directory = site.controller_directory(1).display().to_string();
+    sh(&format!("rm -r {directory}/store; sed -i s/{old}/{new}/ {}", site.0.context().display()));
+    site.install_controller(1);
+    site.run(&format!("cluster restore {backup} --data-dir {directory} --dead 2 --dead 3 --reason flood"));
+    site.start_controller(1);
+    let controllers = format!("controllers = [{{ id = 1, address = '{new}' }}]");
+    (1..=3).for_each(|host| site.configure_agent(host, &controllers));
+    sh(&format!("mkdir -p {late}/agent.d; echo \"{controllers}\" >{late}/agent.d/test.toml"));
+    site.sh(3, &format!("{PROGRAM} agent run --config {late}/agent.toml </dev/null >{late}/log 2>&1 &"));
+
+    site.says("finding list", "has a valid certificate, but the cluster does not know that host");
+    site.says("instance confirm-disks --all", "host4 has a valid certificate");
+    site.run("finding accept agent_refused host4 --reason empty");
+    until(|| site.attempt("instance confirm-disks --all"), |(code, _)| *code == 0);
+    site.writes(2, "db", '2');
 }

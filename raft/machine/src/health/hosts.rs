@@ -2,11 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GRACE, Remedy, Subject, Urgency};
-use crate::command::Verdict;
+use super::{
+    ConnectionFacts, Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GRACE, Remedy, Subject, Urgency,
+    named,
+};
+use crate::command::{Uncertainty, Verdict};
 use crate::health::protection::Code;
 use crate::id::HostId;
 use crate::lifecycle::{ConditionKind, HostCondition};
+use crate::outcome::Power;
 use crate::reaction::PartialFailure;
 use crate::reason::Reason;
 use crate::state::fence::limits::{LimitCache, reason_to_hold_fence};
@@ -19,7 +23,7 @@ const STORES_NAMED: usize = 5;
 /// When so many agents are missed at once while their hosts run, the cause is hardly on each host.
 const COMMON_CAUSE_HOSTS: usize = 3;
 
-pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
+pub(super) fn check(state: &State, inputs: &Inputs, connections: &ConnectionFacts, findings: &mut Findings) {
     let clock = inputs.observations.clock;
     let mut cache = LimitCache::at(clock);
     let conditions: BTreeMap<&HostId, HostCondition> =
@@ -33,6 +37,11 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
             let finding = of_condition(state, host, condition, clock, &mut cache);
             findings.add(if is_beyond_its_devices(state, inputs, host) {
                 ask_for_confirmation(finding)
+            } else if let Some((address, why)) = doubtful_ping(host, connections).filter(|_| condition.kind == ConditionKind::Degraded) {
+                let advice = "If that address is not the host's own, its answers prevent the fence; drop it with {}. Otherwise \
+                              restart the agent, or run {} if the host hangs.";
+                let remedies = [Op::SetHost.with("--remove-ping").value(address), Op::Fence.with_reason()];
+                finding.advise(advice, remedies).preface(&format!("{address} answers pings, but {why}."))
             } else if has_common_cause && condition.kind == ConditionKind::Degraded {
                 advise_on_common_cause(finding)
             } else {
@@ -62,6 +71,17 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
             findings.add(finding.note_unless(!is_planned));
         }
     }
+}
+
+/// Returns a ping address of a silent host at which another machine may be answering, and the reason for that doubt.
+fn doubtful_ping<'a>(host: &'a Host, connections: &'a ConnectionFacts) -> Option<(&'a str, &'static str)> {
+    if let Some(address) = connections.foreign_pings.get(&host.id) {
+        return Some((address, "the host's agent did not have that address"));
+    }
+    let reads_off =
+        host.votes.values().any(|vote| vote.evidence.power == Some(Power::Off) && vote.evidence.ping_age.is_some());
+    let address = host.enrolment.as_ref()?.pings().next().filter(|_| reads_off)?;
+    Some((address, "the host's BMC reads off"))
 }
 
 /// Counts the hosts that a voter does not hear, although they answer probes or the log takes them for well.
@@ -129,7 +149,7 @@ fn of_condition(
             "It gets guests only as a last resort. Once it is repaired, run {}.",
             [Op::SetHost.with("--end-quarantine")],
         ),
-        ConditionKind::Silent | ConditionKind::Off => advise_on_silence(state, host, finding, cache),
+        ConditionKind::Silent | ConditionKind::Off => advise_on_silence(state, host, finding, lasted, cache),
     };
     // Arming would get a host fenced that misses heartbeats and has no fence yet.
     if !is_stop && urgency > Urgency::Note && matches!(host.state, HostState::Up { .. } | HostState::Lost { .. }) {
@@ -174,7 +194,7 @@ fn confirm_dead() -> Remedy {
     Op::ConfirmDead.with("--reason checked")
 }
 
-fn advise_on_silence(state: &State, host: &Host, finding: Finding, cache: &mut LimitCache) -> Finding {
+fn advise_on_silence(state: &State, host: &Host, finding: Finding, lasted: Millis, cache: &mut LimitCache) -> Finding {
     if let Some(fence) = host.fence().and_then(|token| state.fence(&token))
         && state.fence_hold(fence).is_none()
     {
@@ -220,6 +240,8 @@ fn advise_on_silence(state: &State, host: &Host, finding: Finding, cache: &mut L
         let advice = "Too few hosts of its segment would be left, so the cluster does not fence it. Look for a common cause, \
                       such as a switch. If it is dead, run {}.";
         finding.advise(advice, [fence])
+    } else if let Some(sentence) = fence_after_cold_start(state, host, lasted) {
+        finding.advise("If you know that it is dead, run {}.", [fence]).preface(&sentence)
     } else if finding.needs_person() {
         finding.advise("{} says why it is not fenced. If it is dead, run {}.", [Op::ExplainHost.plain(), fence])
     } else {
@@ -228,6 +250,22 @@ fn advise_on_silence(state: &State, host: &Host, finding: Finding, cache: &mut L
             [Op::StartMaintenance.with_reason()],
         )
     }
+}
+
+/// Says when a host is fenced that no controller has heard since its start, and which guests wait for that.
+fn fence_after_cold_start(state: &State, host: &Host, lasted: Millis) -> Option<String> {
+    let never_seen = host.votes.values().filter(|vote| vote.verdict == Verdict::CannotTell(Uncertainty::NeverSeen));
+    let left = state.stop_grace(host) - lasted;
+    if never_seen.count() == 0 || left == Millis::ZERO || !state.awaits_host_after_cold_start(host) {
+        return None;
+    }
+    let guests = Vec::from_iter(state.guests_awaiting(&host.id).map(|id| state.guest_name(&id).to_string()));
+    Some(format!(
+        "It has not been heard since the controllers started, and may still be booting. If it stays silent, it is fenced \
+         in {} min, and the cluster then recovers {}.",
+        left.0.div_ceil(60_000),
+        named(&guests)
+    ))
 }
 
 /// Returns whether a host in maintenance was lost with guests on it, and has no fence.

@@ -156,6 +156,12 @@ impl<'a> Triage<'a> {
                 None => controller_hosts.remove(id),
             };
         }
+        // After a cold start, a controller that has not come back has never said where it runs.
+        for (id, address) in inputs.members.iter().filter(|(id, _)| !inputs.observations.controllers.contains_key(id)) {
+            if !controller_hosts.contains_key(id) {
+                controller_hosts.extend(host_at(state, address).map(|host| (*id, host.clone())));
+            }
+        }
         Self {
             state,
             assessment,
@@ -283,6 +289,16 @@ impl<'a> Triage<'a> {
         }
         Some(&self.state.segment_of(self.host_of(subject)?)?.id)
     }
+}
+
+/// Returns the host whose name or ping address is in a controller's address.
+fn host_at<'a>(state: &'a State, address: &str) -> Option<&'a HostId> {
+    let machine = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
+    let mut hosts = state.hosts();
+    let host = hosts.find(|host| {
+        host.id.as_str() == machine || host.enrolment.iter().any(|known| known.pings().any(|ping| ping == machine))
+    });
+    Some(&host?.id)
 }
 
 /// Sorts findings worst first. A consequence follows its cause, unless it needs a person and the cause does not.

@@ -67,11 +67,10 @@ impl TakeoverTimers {
         room: usize,
         now: Millis,
     ) -> Vec<(HostId, Arc<AgentReport>)> {
-        let suspect_after = state.settings().suspect_after;
         let mut known = std::mem::take(&mut self.reports);
         let mut overdue = Vec::new();
         for (host, report) in &local.reports {
-            if !local.is_report_current(host, report, suspect_after, now) || !differs(state, host, report) {
+            if !local.is_report_current(state, host, report, now) || !differs(state, host, report) {
                 continue;
             }
             let facts = state.host(host).and_then(|row| row.agent.as_ref());

@@ -30,7 +30,7 @@ impl MessageRateLimiter {
     /// Returns how long a message has to wait that arrives at `now`.
     pub(super) fn wait(&mut self, message: &AgentMessage, now: Millis) -> Millis {
         let cost = match message.kind {
-            Some(Kind::Report(_) | Kind::DiskQuestion(_) | Kind::Definitions(_)) => REPORT_COST,
+            Some(Kind::Report(_) | Kind::DiskQuestion(_) | Kind::Definitions(_) | Kind::Addresses(_)) => REPORT_COST,
             Some(Kind::ListDisks(_)) => LIST_COST,
             Some(Kind::Heartbeat(_) | Kind::Answer(_) | Kind::Peers(_) | Kind::State(_) | Kind::RenewMs(_)) | None => {
                 MESSAGE_COST

@@ -30,8 +30,14 @@ fn ten_thousand_lost_hosts_are_one_group() {
     let hosts = (0..10_000).map(|at| Record::Host(Host { id: host(&format!("h{at:04}")), ..first.clone() }));
     let rest = [Record::Cluster(log.state.cluster().unwrap().clone()), Record::Segment(Segment::default())];
     let state = State::from_records(hosts.chain(rest));
-    let protection =
-        Protection::of(state.into(), Inputs::default(), &Default::default(), &Default::default(), &History::default());
+    let protection = Protection::of(
+        state.into(),
+        Inputs::default(),
+        &Default::default(),
+        &Default::default(),
+        &Default::default(),
+        &History::default(),
+    );
     let groups = protection.host_problem_groups();
     let groups = Vec::from_iter(groups.iter().map(|group| (group.count, group.hosts.join(" "))));
     assert_eq!(groups, [(10_000, "h0000 h0001 h0002 h0003 h0004".into())]);

@@ -18,6 +18,7 @@ use super::feeder::FeederForecaster;
 use super::voters::{Voter, Voters};
 use super::{AT_ONCE, Estimate, Gap, protected_guests};
 use crate::command::Enrolment;
+use crate::health::agents::misdirected_ping;
 use crate::health::protection::{Code, Forecast, HostFailure, Observations, Outlook};
 use crate::health::{Finding, Findings, Operation as Op, Subject};
 use crate::id::{HostId, InstanceId};
@@ -141,7 +142,7 @@ impl<'a> FenceForecaster<'a> {
             ceph.as_ref().is_some_and(|ceph| ceph.has_no_other_guests && !matches!(ceph.estimate, Some(Err(_))));
         let needs_no_level = matches!(watchdog, Some(Ok(_))) || is_ceph_enough;
 
-        let probes = self.outlook(host, self.check_pings(host), findings);
+        let probes = self.outlook(host, self.check_pings(host, findings), findings);
         let votes = self.outlook(host, self.voters.vote_silent(host, lost), findings);
         let may_order = votes.then(&self.check_storm_limit(lost.len(), findings));
         let by_levels = Forecast::by(|failure| match levels.prove(failure) {
@@ -275,7 +276,7 @@ impl<'a> FenceForecaster<'a> {
     }
 
     /// Checks that nobody else would answer for a dead host. An answer outweighs both silence and a reading of Off.
-    fn check_pings(&self, host: &Host) -> Estimate {
+    fn check_pings(&self, host: &Host, findings: &Findings) -> Estimate {
         for address in host.enrolment.iter().flat_map(Enrolment::pings) {
             if address == "localhost" || address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
                 return Err(Gap::certain(misdirected_ping(host, address, "each controller's own address")));
@@ -283,14 +284,13 @@ impl<'a> FenceForecaster<'a> {
             if self.pinged.get(address).is_some_and(|hosts| *hosts > 1) {
                 return Err(Gap::unknown(misdirected_ping(host, address, "also another host's ping address")));
             }
+            if findings.has(Code::PingMisdirected, host) {
+                // The finding that is listed has the right address, and its words are quoted.
+                return Err(Gap::unknown(misdirected_ping(host, address, "not the host's own")));
+            }
         }
         Ok(Millis::ZERO)
     }
-}
-
-fn misdirected_ping(host: &Host, address: &str, whose: &str) -> Finding {
-    Finding::new(Code::PingMisdirected, host, format!("host {} is pinged at {address}, which is {whose}", host.id))
-        .advise("If it is not the host's own, drop it with {}.", [Op::SetHost.with("--remove-ping").value(address)])
 }
 
 /// Returns the outlook of a host's levels with a fallback behind them.

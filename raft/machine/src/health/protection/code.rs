@@ -73,6 +73,8 @@ codes! {
         "It may lack its last writes, and what it writes now can damage the image that has them.";
     Down = "down", Guest, "guests are down",
         "It is protected, and its owner did not stop it.";
+    AgentRefused = "agent_refused", Host, "agents are refused",
+        "Its heartbeats do not count, and it starts no protected guest.";
     Silent = "silent", Host, "",
         "An armed cluster cuts the power of a host that stays silent, although it may be running.";
     Off = "off", Host, "",

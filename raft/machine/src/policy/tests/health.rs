@@ -18,7 +18,8 @@ use crate::guest::{GuestDetails, HostDetails};
 use crate::health::assessment::plan_losses;
 use crate::health::protection::{Code, ControllerObservation};
 use crate::health::{
-    ControllerChecks, DigestComparison, Finding, Health, History, HostChecks, Inputs, health_with_digests,
+    ConnectionFacts, ControllerChecks, DigestComparison, Finding, Health, History, HostChecks, Inputs,
+    health_with_digests,
 };
 use crate::id::{ControllerId, SystemUuid};
 use crate::lifecycle::{Announcement, StopKind};
@@ -35,6 +36,7 @@ struct Site {
     rig: Rig,
     inputs: Inputs,
     digests: DigestComparison,
+    connections: ConnectionFacts,
     history: History,
 }
 
@@ -49,8 +51,13 @@ impl Site {
             agent_lease: Millis(10_000),
             ..Inputs::default()
         };
-        let mut site =
-            Self { rig: fleet.rig, inputs, digests: DigestComparison::default(), history: History::default() };
+        let mut site = Self {
+            rig: fleet.rig,
+            inputs,
+            digests: DigestComparison::default(),
+            connections: ConnectionFacts::default(),
+            history: History::default(),
+        };
         for number in 1..=3 {
             let machine = Some(SystemUuid([100 + number; 16]));
             site.edit_host(number, |row| row.enrolment.as_mut().unwrap().levels[0].devices[0].identity = machine);
@@ -126,7 +133,8 @@ impl Site {
         self.inputs.observations.clock.0 = self.rig.clock;
         self.inputs.observations.wall.0 = self.rig.clock;
         let plans = plan_losses(&self.rig.state, &self.inputs.observations.unusable_targets(&self.rig.state));
-        let health = health_with_digests(&self.rig.state, &self.inputs, &self.digests, &plans, &self.history);
+        let health =
+            health_with_digests(&self.rig.state, &self.inputs, &self.digests, &self.connections, &plans, &self.history);
         self.history = health.history.clone();
         health
     }
