@@ -263,7 +263,12 @@ impl Writer<'_> {
             2 => {
                 // The power of the controllers fails too, and this host stops in its firmware.
                 self.after(0, "controller all power-cut");
-                self.after(0, &format!("host {host} reboot"));
+                let is_whole_site = self.rng.percent(60);
+                for other in (1..=self.site.hosts).map(|number| format!("host{number}")) {
+                    if is_whole_site || other == host {
+                        self.after(0, &format!("host {other} reboot"));
+                    }
+                }
                 self.after(30, "controller all start");
             }
             _ => self.after(0, &format!("host {host} power-cut")),

@@ -30,7 +30,7 @@ use quorumfence_machine::{BootId, Event, HostId, Millis, Outcome, Refusal};
 
 use self::elsewhere::LATE;
 pub use self::forecast::{SETTLE, TrueForecast, forecast_tally};
-pub use self::never_forgotten::{NeverForgotten, known_failures};
+pub use self::never_forgotten::NeverForgotten;
 pub use self::quiet::Quiet;
 use self::reach::Reach;
 pub use self::recovered::Recovered;

@@ -44,9 +44,6 @@ pub(crate) struct Report {
     /// How many guests had each forecast and outcome.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) forecasts: BTreeMap<String, u64>,
-    /// The failures of L6 that are known, and do not fail the run.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) known: Vec<String>,
     /// How often each kind of event was committed.
     pub(crate) events: BTreeMap<String, u64>,
     pub(crate) simulated_ms: u64,
@@ -116,7 +113,6 @@ pub(crate) fn sum_up(seed: u64, began: Instant, mut ended: Ended) -> anyhow::Res
         stalls: BTreeMap::new(),
         calls: 0,
         forecasts: quorumfence_chaos::liveness::forecast_tally(&ended.history),
-        known: quorumfence_chaos::liveness::known_failures(&ended.history),
         events: events(&ended.history),
         simulated_ms: ended.simulated.0,
         script: ended.script.clone(),
@@ -161,7 +157,6 @@ impl Report {
             stalls: BTreeMap::new(),
             calls: 0,
             forecasts: BTreeMap::new(),
-            known: Vec::new(),
             events: BTreeMap::new(),
             simulated_ms: 0,
             wall_ms: 0,

@@ -167,9 +167,6 @@ pub(crate) fn tell(ended: &Ended, report: &Report, trace: bool) -> anyhow::Resul
     say(&format!("faults: {}\n", counts(&report.faults)))?;
     say(&format!("events: {}\n", counts(&report.events)))?;
     say(&format!("judged: {}\n", counts(&report.judged)))?;
-    for known in &report.known {
-        say(&format!("a known failure of L6: {known}\n"))?;
-    }
     if !report.forecasts.is_empty() {
         say(&format!("forecasts: {}\n", counts(&report.forecasts)))?;
     }

@@ -80,8 +80,6 @@ struct Tally {
     has_defined_guests: bool,
     tests_forecasts: bool,
     has_lasting_faults: bool,
-    /// The seeds with a known failure of L6.
-    known: Vec<u64>,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
@@ -215,9 +213,6 @@ impl Tally {
                 *sum.entry(name.clone()).or_default() += count;
             }
         }
-        if !report.known.is_empty() {
-            self.known.push(report.seed);
-        }
         if self.seeds.is_multiple_of(50) {
             say(&format!("{} seeds, {:.0} a minute, {} broken\n", self.seeds, self.pace(began), self.broken.len()))?;
         }
@@ -277,9 +272,6 @@ impl Tally {
         say(&format!("failpoints never hit: {}\n", never.collect::<Vec<_>>().join(", ")))?;
         say(&format!("events\n{}", lines(&self.events)))?;
         say(&format!("checks per promise\n{}", lines(&self.judged)))?;
-        if !self.known.is_empty() {
-            say(&format!("seeds in which a dead host is never fenced, which is known: {:?}\n", self.known))?;
-        }
         if self.tests_forecasts {
             let sum = |start: &str| {
                 self.forecasts.iter().filter(|(name, _)| name.starts_with(start)).map(|(_, count)| count).sum::<u64>()

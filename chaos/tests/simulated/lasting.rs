@@ -1,8 +1,7 @@
-//! The kept cases whose faults stay: what release 0.4.0 got wrong, and what is still known to fail.
+//! The kept cases whose faults stay, which release 0.4.0 got wrong.
 
 use std::fs;
 
-use quorumfence_chaos::liveness::known_failures;
 use quorumfence_chaos::world::sim::{Run, play, play_under};
 use quorumfence_machine::Version;
 
@@ -32,15 +31,5 @@ fn cluster_version_6_breaks_l6_in_every_kept_case() {
 fn the_newest_version_holds_in_every_kept_case() {
     for (name, run) in cases("lasting") {
         assert_eq!(play(&run).unwrap().broken, None, "{name}");
-    }
-}
-
-/// A case that stops failing belongs with the others, in `seeds/lasting`.
-#[test]
-fn a_dead_host_that_is_never_fenced_is_named_and_counted_as_known() {
-    for (name, run) in cases("known") {
-        let ended = play(&run).unwrap();
-        assert_eq!(ended.broken, None, "{name}");
-        assert!(!known_failures(&ended.history).is_empty(), "{name}");
     }
 }

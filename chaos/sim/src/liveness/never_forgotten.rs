@@ -43,8 +43,6 @@ pub struct NeverForgotten {
     names: BTreeMap<String, InstanceId>,
     /// When somebody last tried to start a guest without the cluster.
     started_by_hand: Option<Millis>,
-    /// The guests that are down because their dead host was not fenced, in a way that is known.
-    known: Vec<String>,
     judged: u64,
 }
 
@@ -77,17 +75,6 @@ enum Intent {
     /// Both are right. For example, the cluster may not have heard of a stop, or a start of it may have failed.
     #[default]
     Either,
-}
-
-/// Returns the failures of L6 in a history that wait for a remedy: a dead host that is never fenced.
-pub fn known_failures(history: &[Observation]) -> Vec<String> {
-    let mut checker = NeverForgotten::default();
-    for observation in history {
-        if checker.see(observation).is_err() {
-            break;
-        }
-    }
-    checker.known
 }
 
 impl Promise for NeverForgotten {
@@ -285,10 +272,7 @@ impl NeverForgotten {
             if guest.moves > MOVES_MAX + 1 {
                 return Err(format!("{id} has changed hosts {} times without running", guest.moves));
             }
-            let Some((home, target)) = guest.home.as_ref().zip(self.host_that_could_start(guest)) else { continue };
-            if self.fleet.standing(home) != Standing::Fenced && self.hosts.may_escape_its_fence(home) {
-                self.known.push(format!("{id} is down, because {home} is dead and is never fenced"));
-            } else {
+            if let Some(target) = self.host_that_could_start(guest) {
                 return Err(format!("{id} is down although nobody stopped it, and {target} could start it"));
             }
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{Event, HostId};
 
-use crate::fault::{Blow, Fault, HostAction, Which};
+use crate::fault::{Fault, HostAction};
 use crate::observation::{HostFact, Observation, Seen};
 
 #[derive(Debug, Default)]
@@ -16,8 +16,6 @@ pub(super) struct Hosts {
     /// The fault that keeps each of these hosts from starting guests.
     defects: BTreeMap<HostId, HostAction>,
     ever_defective: BTreeSet<HostId>,
-    /// The hosts that were away while a controller paused, or while all controllers restarted.
-    unwatched: BTreeSet<HostId>,
 }
 
 impl Hosts {
@@ -31,7 +29,6 @@ impl Hosts {
             Seen::Host { host, fact: HostFact::AgentStarted } => {
                 self.away.remove(host);
                 self.without_agent.remove(host);
-                self.unwatched.remove(host);
             }
             Seen::Host { host, fact: HostFact::StopAnnounced { .. } } => drop(self.without_agent.insert(host.clone())),
             Seen::Applied { events, .. } => {
@@ -58,9 +55,6 @@ impl Hosts {
             }
             Fault::Lifecycle(host, HostAction::Repaired) => drop(self.defects.remove(&host)),
             Fault::Lifecycle(host, HostAction::KernelHangs) => drop(self.away.insert(host)),
-            Fault::Controller(_, Blow::Pause(_)) | Fault::Controller(Which::All, Blow::Start) => {
-                self.unwatched.extend(self.away.iter().cloned());
-            }
             Fault::Heal => self.defects.clear(),
             _ => {}
         }
@@ -88,11 +82,5 @@ impl Hosts {
 
     pub(super) fn can_start_guests(&self, host: &HostId) -> bool {
         self.is_up(host) && self.has_agent(host) && !self.defects.contains_key(host)
-    }
-
-    /// Returns whether a host is dead, and controllers may never have watched its silence for a whole wait. They count
-    /// none after their own restart (rule 24), and begin anew after a pause (rule 21).
-    pub(super) fn may_escape_its_fence(&self, host: &HostId) -> bool {
-        !self.is_up(host) && self.unwatched.contains(host)
     }
 }

@@ -42,10 +42,9 @@ fn a_guest_stays_on_a_host_that_may_hold_its_writes_until_that_loses_its_power()
 }
 
 #[test]
-fn a_dead_host_that_a_pausing_controller_never_fences_is_a_known_failure() {
+fn a_pausing_controller_is_no_excuse_for_a_dead_host_that_is_never_fenced() {
     let hung = fault(site(), "host a kernel-hangs");
     assert_violation::<NeverForgotten>(&checked(&hung, vec![instance(1)]), "b could start it");
     let paused = checked(&fault(hung, "controller 2 pause 1500ms"), vec![instance(1)]);
-    assert_holds::<NeverForgotten>(&paused);
-    assert_eq!(known_failures(&paused.observations).len(), 1);
+    assert_violation::<NeverForgotten>(&paused, "b could start it");
 }
