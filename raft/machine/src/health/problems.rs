@@ -80,7 +80,7 @@ impl State {
             let down = if !guest.ha_enabled {
                 None
             } else if hosts.is_empty() {
-                self.why_down(guest, parked.get(&guest.id))
+                self.why_down(guest, parked.get(&guest.id)).or_else(|| self.why_stuck_in_migration(guest))
             } else {
                 self.why_not_working(guest)
             };
@@ -123,6 +123,12 @@ impl State {
             }
         }
         copies
+    }
+
+    /// Explains a guest that its owner lists as migrating, although that migration has failed for good.
+    fn why_stuck_in_migration(&self, guest: &Instance) -> Option<String> {
+        let is_listed = self.host(&guest.owner)?.agent.as_ref()?.moving.contains(&guest.id);
+        if is_listed && self.impairment(guest) == Some(OutageCause::Stall) { self.why_not_working(guest) } else { None }
     }
 
     /// Explains a protected guest that no host runs. `parked_reason` is the planner's reason for finding it no target.
