@@ -57,7 +57,7 @@ fn a_ping_address_of_another_machine_is_an_alarm_before_any_failure_and_is_named
     until(|| site.attempt("status --check"), |(code, said)| *code == 4 && said.contains("but none would be recovered"));
     has(&site.run("finding list"), "ping_misdirected");
 
-    site.kill(2);
+    site.host(2).power_off().unwrap();
     site.doctor_says(&format!("{gateway} answers pings, but the host's agent did not have that address"));
     site.run(&format!("host set host2 --remove-ping {gateway}"));
     let host = site.runs_on("db", &[1, 3]);
