@@ -31,7 +31,7 @@ const OUTBOUND_MAX: usize = 256;
 pub struct AgentSession<E: Environment> {
     shared: Arc<Shared<E>>,
     host: HostId,
-    /// Zero, which no session has, until it is registered.
+    /// Until it is registered, this is the number of its connection, which no session has.
     session_id: u64,
     /// What its registration needs, until its heartbeats count.
     unregistered: Option<(mpsc::Sender<OutboundMessage>, Backlog)>,
@@ -58,7 +58,9 @@ pub struct AgentSession<E: Environment> {
 
 impl<E: Environment> Drop for AgentSession<E> {
     fn drop(&mut self) {
-        self.shared.local_for_cleanup().remove_session(&self.host, self.session_id);
+        let mut local = self.shared.local_for_cleanup();
+        local.unregistered.remove(&(self.host.clone(), self.session_id));
+        local.remove_session(&self.host, self.session_id);
     }
 }
 
@@ -89,10 +91,11 @@ impl<E: Environment> AgentSession<E> {
         let was_kept_waiting =
             shared.local().disconnected.get(&host).is_some_and(|disconnected| disconnected.was_kept_waiting);
         let overdue = was_kept_waiting.then(|| shared.clock.now());
+        let session_id = shared.local().add_unregistered(&host, backlog.clone());
         Self {
             shared,
             host,
-            session_id: 0,
+            session_id,
             unregistered: Some((sender, backlog)),
             claimant: Claimant::default(),
             held_report: None,
@@ -137,6 +140,7 @@ impl<E: Environment> AgentSession<E> {
         }
         if let Some((sender, backlog)) = self.unregistered.take() {
             let mut local = self.shared.local();
+            local.unregistered.remove(&(self.host.clone(), self.session_id));
             self.session_id = local.add_session(&self.host, sender, backlog);
             local.identities.accept(&self.host, &self.claimant);
             local.addresses.extend(self.claimant.address.map(|address| (self.host.clone(), address)));

@@ -1,17 +1,18 @@
 //! Receive backlog: data that an agent has sent and this controller has not read.
 
 use std::fmt;
+use std::sync::Arc;
 
 /// Checks an agent's connection for unread data, bypassing the task that serves it.
 ///
 /// The default reports none, for transports that deliver immediately.
-#[derive(Default)]
-pub struct Backlog(Option<Box<dyn Fn() -> bool + Send + Sync>>);
+#[derive(Default, Clone)]
+pub struct Backlog(Option<Arc<dyn Fn() -> bool + Send + Sync>>);
 
 impl Backlog {
     /// `has_unread` MUST NOT block: it is called under the local state's lock.
     pub fn new(has_unread: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self(Some(Box::new(has_unread)))
+        Self(Some(Arc::new(has_unread)))
     }
 
     /// Returns whether received data is still unprocessed.

@@ -37,6 +37,8 @@ pub struct LocalState {
     pub(crate) acceptor_ran_at: Option<Millis>,
     /// The connected agents.
     pub(crate) sessions: BTreeMap<HostId, SessionHandle>,
+    /// The connections whose heartbeats have not counted yet, by host and number. The first may still be unread.
+    pub(crate) unregistered: BTreeMap<(HostId, u64), Backlog>,
     /// Hosts whose agent recently closed its connection and has not reconnected. A power loss closes nothing.
     pub(crate) disconnected: BTreeMap<HostId, Disconnect>,
     /// The newest report of each host that the state does not hold yet.
@@ -145,6 +147,18 @@ impl LocalState {
     pub(crate) fn resume_watch(&mut self, interrupted_at: Millis, now: Millis) {
         self.view.since = now;
         self.watchlist.interrupted(interrupted_at, now);
+    }
+
+    /// Notes a connection that has no session yet, and returns its number.
+    pub(crate) fn add_unregistered(&mut self, host: &HostId, backlog: Backlog) -> u64 {
+        self.last_session_id += 1;
+        self.unregistered.insert((host.clone(), self.last_session_id), backlog);
+        self.last_session_id
+    }
+
+    /// Returns whether a connection of a host that has no session yet holds unread data.
+    pub(crate) fn has_unread_connection(&self, host: &HostId) -> bool {
+        self.unregistered.range((host.clone(), 0)..=(host.clone(), u64::MAX)).any(|(_, backlog)| backlog.has_unread())
     }
 
     /// Registers a session and returns its id. Dropping the previous session's sender ends that session.

@@ -82,7 +82,9 @@ impl OverloadGuard {
                         || local.disconnected.get(host).is_some_and(|disconnected| disconnected.was_kept_waiting)
                 }
             };
-            waits || local.view.hosts.get(host).is_some_and(|observation| is_unprobed(host, observation))
+            waits
+                || local.has_unread_connection(host)
+                || local.view.hosts.get(host).is_some_and(|observation| is_unprobed(host, observation))
         };
         let mut withheld = BTreeSet::new();
         for vote in votes.filter(|vote| vote.verdict == Verdict::Unreachable && is_excused(&vote.host)) {
