@@ -57,6 +57,8 @@ pub(super) struct HealthyHosts {
 struct Host {
     is_down: bool,
     agent_runs: bool,
+    /// Until then the world lets no connection of its agent through, not even that of a new one.
+    unread_until: Millis,
     agent_may_stall: bool,
     /// It has stopped restarting its BMC's timer, which shortens the wait.
     may_seem_hung: bool,
@@ -213,7 +215,8 @@ impl HealthyHosts {
             HostFact::Probed { networks } => host.probed_networks = *networks,
             HostFact::Monitored => host.is_monitored = true,
             HostFact::AgentStarted => {
-                (host.is_down, host.agent_runs, host.grace) = (false, true, host.grace.filter(|_| host.is_isolated))
+                (host.is_down, host.grace) = (false, host.grace.filter(|_| host.is_isolated));
+                host.agent_runs = at >= host.unread_until;
             }
             HostFact::StopAnnounced { acknowledged, .. } => {
                 host.agent_runs = false;
@@ -228,6 +231,9 @@ impl HealthyHosts {
     }
 
     fn fault(&mut self, fault: &Fault, at: Millis) {
+        if let Fault::Lifecycle(host, HostAction::Unread(time)) = fault {
+            self.change(host, at, |host| host.unread_until = at + *time);
+        }
         if let Fault::Isolate(Place::Host(host)) | Fault::Reject(Place::Host(host)) = fault {
             self.change(host, at, |host| host.is_isolated = true);
         } else if let Fault::Rejoin(Place::Host(host)) = fault {
