@@ -374,7 +374,7 @@ groups:
           severity: warning
         annotations:
           runbook: /usr/share/doc/quorumfence/deploy/docs/findings.md#quorumfenceleaderchangesoften
-          summary: "The leader changes often, and each change restarts the wait for a silent host."
+          summary: "The leader changes often, and each change delays the fence of a silent host."
           action: "Look for controller restarts, and slow disks or networks. Use raft_profile 'default'."
 
       - alert: QuorumfenceControllerBehind
