@@ -1,11 +1,12 @@
 //! Per-peer connection, stream and message size limits, tested at their boundaries.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, FuturesUnordered};
 use prost::Message;
-use quorumfence_machine::ControllerId;
+use quorumfence_machine::{ControllerId, LogIndex};
 use quorumfence_node_client::dial::connect;
 use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
 use quorumfence_node_pki::identity::{Identity, Peer};
@@ -70,8 +71,12 @@ impl Callers {
 #[tokio::test]
 async fn a_connection_beyond_a_members_limit_ends_its_oldest_and_nobody_elses() {
     let callers = Callers::gather();
+    // The running controller calls itself to find copies, which takes one of its connections. So another one calls here.
+    let authority = ControllerDirectory::open(&callers.lab.path("c1")).and_then(|directory| directory.authority());
+    let other = Peer::Controller(ControllerId(2));
+    let other = authority.expect("it was founded").issue(&other, SystemTime::now(), LogIndex(1)).expect("it can sign");
     let mut talks = Vec::new();
-    for (caller, limit) in [(&callers.agent, 24), (&callers.controller, 64), (&callers.operator, 512)] {
+    for (caller, limit) in [(&callers.agent, 24), (&other, 64), (&callers.operator, 512)] {
         let mut oldest = OpenStream::over(callers.connect(caller).await).await;
         for _ in 1..limit {
             talks.push(OpenStream::over(callers.connect(caller).await).await);
