@@ -224,7 +224,8 @@ impl VerdictInput<'_> {
         let hears_most = || self.watched.census().hears_most_besides(self.host);
         if self.heard_host_before_restart() {
             if !self.has_been_silent_for(RECONNECT_TIME + self.wait(timeout).max(timeout)) {
-                return Some(Uncertainty::Waiting);
+                // `Waiting` would take a dead vote back, without any sign of life (rule 19).
+                return Some(if self.voted_dead() { Uncertainty::NeverSeen } else { Uncertainty::Waiting });
             }
             return if hears_most() { None } else { Some(Uncertainty::CutOff) };
         }
@@ -234,6 +235,11 @@ impl VerdictInput<'_> {
             return None;
         }
         Some(Uncertainty::NeverSeen)
+    }
+
+    fn voted_dead(&self) -> bool {
+        let vote = self.watched.watch.start.and_then(|(me, _)| self.host.votes.get(&me));
+        vote.is_some_and(|vote| vote.verdict == Verdict::Unreachable)
     }
 
     /// Returns whether this controller's vote in the log shows that it had heard the host, and only it has restarted.
