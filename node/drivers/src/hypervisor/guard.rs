@@ -139,19 +139,6 @@ impl GuardFiles {
         write_durably(&directory, name, bytes)
     }
 
-    /// Writes a file without which the agent can go on.
-    pub(super) fn write_or_warn(&self, folder: &str, name: &str, bytes: &[u8]) {
-        if let Err(error) = self.write(folder, name, bytes) {
-            tracing::warn!(folder, name, %error, "cannot write a file into the agent's directory");
-        }
-    }
-
-    pub(super) fn remove_or_warn(&self, folder: &str, name: &str) {
-        if let Err(error) = fs::remove_file(self.data_dir.join(folder).join(name)) {
-            tracing::warn!(folder, name, %error, "cannot remove a file from the agent's directory");
-        }
-    }
-
     /// Returns the guests that have a file with this extension in a folder of the agent's directory.
     pub(super) fn guests_in(&self, folder: &str, extension: &str) -> io::Result<Vec<InstanceId>> {
         let entries = match fs::read_dir(self.data_dir.join(folder)) {

@@ -55,6 +55,7 @@ mod operations;
 mod pools;
 mod reader;
 mod records;
+mod remembered;
 mod saved;
 mod secrets;
 mod session;
@@ -80,6 +81,7 @@ use memory::InventoryCache;
 use pools::PoolLister;
 use reader::GuestReader;
 use records::RecordReader;
+use saved::SavedGuests;
 use secrets::Secrets;
 use session::{Call, ConnectionManager, Session};
 use stalls::StallDetector;
@@ -111,6 +113,7 @@ pub struct Libvirt {
     records: Option<Arc<RecordReader>>,
     reader: Option<Arc<GuestReader>>,
     tags: Option<Arc<TagMemory>>,
+    saved: Option<Arc<SavedGuests>>,
     transient: Option<Arc<TransientGuests>>,
     /// Held by a migration while libvirt lacks its guest's snapshot records.
     moving_records: Arc<Mutex<()>>,
@@ -181,6 +184,7 @@ impl Libvirt {
             records,
             reader: reader.map(Arc::new),
             tags,
+            saved: files.clone().map(|files| Arc::new(SavedGuests::open(files))),
             transient: None,
             moving_records: Arc::default(),
             defined_again: Arc::default(),
@@ -256,6 +260,17 @@ impl Libvirt {
         StartChecks { libvirt_run, refused_migrations: refused.clone(), answers: BTreeMap::new() }
     }
 
+    /// Adds to an inventory what libvirt has told earlier, and no longer lists.
+    fn with_memory(&self, domains: Vec<Domain>, ending_with_host: &BTreeSet<InstanceId>) -> Vec<Domain> {
+        let domains = self.memory.with_mounts_in_use(domains);
+        // A domain passes from these to the crashed ones, so they are read first.
+        let signalled = &self.event_state.signalled() | ending_with_host;
+        // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
+        let domains = self.memory.with_signalled(domains, &signalled);
+        let domains = self.memory.with_crashed(domains, &self.event_state.crashed());
+        self.memory.with_migrated(domains, &self.event_state.migrated())
+    }
+
     fn start_of(&self, instance: InstanceId, definition: &str, plan: StartPlan) -> Start {
         lock(&self.seen).dismissed_crashes.remove(&instance);
         Start {
@@ -322,16 +337,25 @@ impl Hypervisor for Libvirt {
         let table = lock(&self.seen).table.clone();
         let host_reader = Arc::clone(&self.host);
         let (reader, moving_records) = (self.reader.clone(), Arc::clone(&self.moving_records));
-        let (arriving, transient) = (lock(&self.seen).arriving.clone(), self.transient.clone());
+        let arriving = lock(&self.seen).arriving.clone();
+        let (saved, transient) = (self.saved.clone(), self.transient.clone());
         let list = move |session: &Session| {
             let mut host = host_reader.view(session, &pools, files.as_ref())?;
             host.details.monitors.errors.extend(pools_error);
-            let (domains, definitions) = if let Some(files) = &files {
+            let (domains, definitions) = if let Some((files, saved)) = files.as_ref().zip(saved.as_deref()) {
                 *host.details.restores_state = files.state_client().is_available();
-                let (table, transient) = (&table, transient.as_deref());
-                let upkeep =
-                    Upkeep { session, files, table, transient, arriving: &arriving, moving_records: &moving_records };
-                upkeep.list(&host, reader.as_deref()).map(|(domains, definitions)| (domains, Some(definitions)))?
+                let upkeep = Upkeep {
+                    session,
+                    files,
+                    table: &table,
+                    saved,
+                    transient: transient.as_deref(),
+                    arriving: &arriving,
+                    moving_records: &moving_records,
+                };
+                let (domains, definitions) = upkeep.list(&host, reader.as_deref())?;
+                host.details.monitors.errors.extend(upkeep.save_notes());
+                (domains, Some(definitions))
             } else {
                 let readings = inventory::list(session.connect(), &host, reader.as_deref())?;
                 (readings.into_iter().map(|reading| reading.domain).collect(), None)
@@ -370,13 +394,7 @@ impl Hypervisor for Libvirt {
                     seen.dismissed_crashes.insert(domain.instance);
                 }
             }
-            let domains = self.memory.with_mounts_in_use(domains);
-            // A domain passes from these to the crashed ones, so they are read first.
-            let signalled = &self.event_state.signalled() | &ending_with_host;
-            // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
-            let domains = self.memory.with_signalled(domains, &signalled);
-            let domains = self.memory.with_crashed(domains, &self.event_state.crashed());
-            self.memory.with_migrated(domains, &self.event_state.migrated())
+            self.with_memory(domains, &ending_with_host)
         })
     }
 

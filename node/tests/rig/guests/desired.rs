@@ -107,7 +107,7 @@ fn whoever_discards_saved_memory_or_stops_a_crashed_guest_has_stopped_it() {
     site.start(2, "crashed", &guest("crashed", ""));
     site.sh(2, "virsh managedsave saved");
     let note =
-        site.host(2).directory().join(format!("agent/saved/{}.image", site.show("saved")["id"].as_str().unwrap()));
+        site.host(2).directory().join(format!("agent/saved/{}.json", site.show("saved")["id"].as_str().unwrap()));
     until(|| (note.exists(), site.show("saved")), |(is_noted, row)| *is_noted && row["state"] != "running");
     assert_eq!(site.show("saved")["desired"]["state"], "running");
     site.sh(2, "virsh managedsave-remove saved");

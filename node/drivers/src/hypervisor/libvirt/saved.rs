@@ -4,28 +4,39 @@
 //! `virsh save`, whose file it never lists. Only the memory of an earlier image tells the two apart.
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 
 use super::inventory::Reading;
+use super::lock;
+use super::remembered::Remembered;
 use crate::hypervisor::guard::GuardFiles;
 
-/// Has an empty file for each guest that has had a managed image since it last ran.
-const FOLDER: &str = "saved";
-const EXTENSION: &str = "image";
+/// The guests that have had a managed image since they last ran.
+#[derive(Debug)]
+pub(super) struct SavedGuests(Mutex<Remembered<()>>);
 
-/// Lists a guest whose image is gone as merely stopped.
-pub(super) fn notice_discarded(readings: &mut [Reading], files: &GuardFiles) {
-    let had_image = BTreeSet::from_iter(files.guests_in(FOLDER, EXTENSION).unwrap_or_default());
-    let mut still_stopped = BTreeSet::new();
-    for reading in readings.iter_mut().filter(|reading| !reading.domain.state.is_here()) {
-        let id = reading.domain.instance;
-        still_stopped.insert(id);
-        match (had_image.contains(&id), reading.has_image) {
-            (true, false) => reading.domain.details.notes.is_paused = false,
-            (false, true) => files.write_or_warn(FOLDER, &format!("{id}.{EXTENSION}"), b""),
-            (true, true) | (false, false) => {}
-        }
+impl SavedGuests {
+    pub(super) fn open(files: GuardFiles) -> Self {
+        Self(Mutex::new(Remembered::open(files, "saved")))
     }
-    for id in had_image.difference(&still_stopped) {
-        files.remove_or_warn(FOLDER, &format!("{id}.{EXTENSION}"));
+
+    /// Lists a guest whose image is gone as merely stopped.
+    pub(super) fn notice_discarded(&self, readings: &mut [Reading]) {
+        let mut had_image = lock(&self.0);
+        let mut still_stopped = BTreeSet::new();
+        for reading in readings.iter_mut().filter(|reading| !reading.domain.state.is_here()) {
+            let id = reading.domain.instance;
+            still_stopped.insert(id);
+            match (had_image.get(id).is_some(), reading.has_image) {
+                (true, false) => reading.domain.details.notes.is_paused = false,
+                (false, true) => had_image.insert(id, ()),
+                (true, true) | (false, false) => {}
+            }
+        }
+        had_image.retain(|id, ()| still_stopped.contains(&id));
+    }
+
+    pub(super) fn sync(&self) -> Result<(), String> {
+        lock(&self.0).sync()
     }
 }

@@ -6,25 +6,19 @@
 //! Invariant: a row of an earlier boot is listed until the log has had it, and for as long as it names other disks than
 //! the guest has on another host.
 
-use std::collections::BTreeMap;
-use std::fs;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use quorumfence_machine::{BootId, GuardTable, InstanceId, InstanceState, Location};
+use quorumfence_machine::{BootId, GuardTable, InstanceState, Location};
 use serde::{Deserialize, Serialize};
 
 use super::lock;
+use super::remembered::Remembered;
 use crate::hypervisor::guard::GuardFiles;
 use crate::order::Domain;
 
-const FOLDER: &str = "transient";
-
 /// The log may ask for a definition's text some reports after it has decided where the guest belongs.
 const HANDOVER: Duration = Duration::from_secs(60);
-
-/// Each file is synced, so one inventory writes only this many for guests that have none yet.
-const NEW_FILES_MAX: usize = 16;
 
 /// A guest as it last ran here.
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,63 +33,44 @@ struct Kept {
 /// The rows in the agent's directory.
 #[derive(Debug)]
 pub(super) struct TransientGuests {
-    files: GuardFiles,
     boot: BootId,
-    kept: Mutex<BTreeMap<InstanceId, Kept>>,
+    kept: Mutex<Remembered<Kept>>,
 }
 
 impl TransientGuests {
     pub(super) fn open(files: GuardFiles, boot: BootId) -> Self {
-        let mut kept = BTreeMap::new();
-        for id in files.guests_in(FOLDER, "json").unwrap_or_default() {
-            let bytes = fs::read(files.data_dir.join(FOLDER).join(file_name(id)));
-            match bytes.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-                Ok(guest) => drop(kept.insert(id, guest)),
-                Err(error) => {
-                    tracing::warn!(instance = %id, %error, "cannot read the last record of a transient guest")
-                }
-            }
-        }
-        Self { files, boot, kept: Mutex::new(kept) }
+        Self { boot, kept: Mutex::new(Remembered::open(files, "transient")) }
+    }
+
+    pub(super) fn sync(&self) -> Result<(), String> {
+        lock(&self.kept).sync()
     }
 
     /// Keeps the transient guests of an inventory, and returns those of earlier boots that it lacks, as stopped guests.
     pub(super) fn update(&self, listed: &[Domain], table: &GuardTable, now: Instant) -> Vec<Domain> {
         let mut kept = lock(&self.kept);
         self.store(&mut kept, listed, table);
-        kept.retain(|id, guest| {
-            let row = listed.iter().find(|row| row.instance == *id);
-            let is_needed = match row {
-                Some(row) => row.details.transient && guest.boot == self.boot,
-                None => self.is_needed(guest, table, now),
-            };
-            if !is_needed {
-                self.files.remove_or_warn(FOLDER, &file_name(*id));
-            }
-            is_needed
+        kept.retain(|id, guest| match listed.iter().find(|row| row.instance == id) {
+            Some(row) => row.details.transient && guest.boot == self.boot,
+            None => self.is_needed(guest, table, now),
         });
         kept.values().filter(|guest| guest.boot != self.boot).map(|guest| guest.row.clone()).collect()
     }
 
-    fn store(&self, kept: &mut BTreeMap<InstanceId, Kept>, listed: &[Domain], table: &GuardTable) {
-        let mut new_files = 0;
+    fn store(&self, kept: &mut Remembered<Kept>, listed: &[Domain], table: &GuardTable) {
         for row in listed.iter().filter(|row| row.details.transient && row.state == InstanceState::Running) {
             let is_protected = table.guests.get(&row.instance).is_some_and(|known| known.protected);
             if !is_protected || row.definition.is_empty() {
                 continue;
             }
-            match kept.get(&row.instance) {
-                Some(earlier) if earlier.boot == self.boot && earlier.row.definition == row.definition => continue,
-                Some(_) => {}
-                None if new_files == NEW_FILES_MAX => continue,
-                None => new_files += 1,
+            let is_same = |earlier: &Kept| earlier.boot == self.boot && earlier.row.definition == row.definition;
+            if kept.get(row.instance).is_some_and(is_same) {
+                continue;
             }
             let mut stopped = Domain { state: InstanceState::Stopped, ..row.clone() };
-            (stopped.details.booted, stopped.details.notes.is_paused) = (false, false);
-            let guest = Kept { boot: self.boot, row: stopped, unneeded_since: None };
-            let bytes = serde_json::to_vec(&guest).expect("a row has only text as keys");
-            self.files.write_or_warn(FOLDER, &file_name(row.instance), &bytes);
-            kept.insert(row.instance, guest);
+            stopped.details.booted = false;
+            stopped.details.notes.is_paused = false;
+            kept.insert(row.instance, Kept { boot: self.boot, row: stopped, unneeded_since: None });
         }
     }
 
@@ -116,13 +91,9 @@ impl TransientGuests {
     }
 }
 
-fn file_name(id: InstanceId) -> String {
-    format!("{id}.json")
-}
-
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::{Added, GuestDetails, Ownership};
+    use quorumfence_machine::{Added, GuestDetails, InstanceId, Ownership};
 
     use super::*;
 
@@ -159,6 +130,7 @@ mod tests {
             assert_eq!(guests.update(&[row(InstanceState::Running, disks)], &before, began), []);
         }
         assert_eq!(guests.update(&[], &before, began), [], "libvirt's list counts in the same boot");
+        guests.sync().unwrap();
 
         let guests = open(SECOND);
         let elsewhere = |disks| table(SECOND, Location::Elsewhere("kvm2".parse().unwrap()), Some(disks));
@@ -169,6 +141,7 @@ mod tests {
             assert_eq!(guests.update(&[], &table, began + HANDOVER * handovers), last);
         }
         assert_eq!(guests.update(&[], &elsewhere(2), began + HANDOVER * 9), []);
+        guests.sync().unwrap();
         assert_eq!(open(SECOND).update(&[], &elsewhere(1), began), []);
     }
 }

@@ -19,10 +19,11 @@ use virt::connect::Connect;
 use super::inventory::{self, Reading};
 use super::migration::has_job;
 use super::reader::GuestReader;
+use super::saved::SavedGuests;
 use super::session::Session;
 use super::state::find;
 use super::transient::TransientGuests;
-use super::{Failure, arrival, aside, libvirt_guests, saved, snapshots};
+use super::{Failure, arrival, aside, libvirt_guests, snapshots};
 use crate::hypervisor::describe::one_line;
 use crate::hypervisor::guard::GuardFiles;
 use crate::hypervisor::needs::HostView;
@@ -34,6 +35,7 @@ pub(super) struct Upkeep<'a> {
     pub(super) session: &'a Session,
     pub(super) files: &'a GuardFiles,
     pub(super) table: &'a GuardTable,
+    pub(super) saved: &'a SavedGuests,
     pub(super) transient: Option<&'a TransientGuests>,
     /// As in [`arrival::define_all`].
     pub(super) arriving: &'a BTreeMap<InstanceId, String>,
@@ -51,7 +53,7 @@ impl Upkeep<'_> {
         let connect = self.session.connect();
         let read = || {
             let mut readings = inventory::list(connect, host, reader)?;
-            saved::notice_discarded(&mut readings, self.files);
+            self.saved.notice_discarded(&mut readings);
             Ok::<_, Failure>(split(readings))
         };
         let (mut domains, with_parcels) = read()?;
@@ -86,6 +88,12 @@ impl Upkeep<'_> {
         }
         domains.sort_by_key(|domain| domain.instance);
         Ok((domains, report))
+    }
+
+    /// Saves what [`Self::list`] has learnt, and returns what keeps it from that.
+    pub(super) fn save_notes(&self) -> Vec<String> {
+        let results = [Some(self.saved.sync()), self.transient.map(TransientGuests::sync)];
+        results.into_iter().flatten().filter_map(Result::err).collect()
     }
 
     /// Returns whether it has put a definition back.
