@@ -4,22 +4,22 @@
 //! hook, which has to end, asks in another process.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::{fs, io, thread};
 
 use futures_util::future::join_all;
 use quorumfence_machine::GuestFile;
 
+use super::describe::one_line;
 use super::mounts::Mounts;
 use crate::order::Domain;
 use crate::single_flight::{SingleFlight, lock};
 
-/// How long the hook waits for one disk. QEMU is about to open the same path.
-const HOOK_WAIT: Duration = Duration::from_millis(200);
+/// How long the hook waits for all disks of a guest. QEMU is about to open the same paths.
+const HOOK_WAIT: Duration = Duration::from_secs(3);
 const HOOK_POLL: Duration = Duration::from_micros(500);
 
 /// Returns whether [`Mounts::locate`] has stopped following links on the way to a disk.
@@ -28,35 +28,33 @@ fn may_be_link(disk: &GuestFile, mounts: &Mounts) -> bool {
     path.is_absolute() && !disk.mount.is_empty() && mounts.file_system(path).is_some_and(|mount| !mount.is_local())
 }
 
-/// Returns the files to which some of these disks lead. It gives up at the first that does not answer in time.
-pub(super) fn targets_promptly(disks: &[GuestFile], mounts: &Mounts) -> Vec<GuestFile> {
+/// Returns the files to which some of these disks lead, or a sentence that says why that is unknown.
+pub(super) fn targets_promptly(disks: &[GuestFile], mounts: &Mounts) -> Result<Vec<GuestFile>, String> {
+    let deadline = Instant::now() + HOOK_WAIT;
     let mut targets = Vec::new();
     for disk in disks.iter().filter(|disk| may_be_link(disk, mounts)) {
-        let Some(target) = real_path(&disk.path) else { break };
+        let target = real_path(Command::new("realpath").args(["-ez", "--", &disk.path]), deadline)
+            .map_err(|error| format!("it cannot find out which file the disk {} is: {error}", one_line(&disk.path)))?;
         if !target.is_empty() && target != disk.path {
             targets.push(mounts.locate(disk.kind, &target));
         }
     }
-    targets
+    Ok(targets)
 }
 
-/// Returns an empty path if there is no such file, and `None` if there is no answer.
-fn real_path(path: &str) -> Option<String> {
-    let mut realpath = Command::new("realpath");
-    realpath.args(["-ez", "--", path]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut child = realpath.spawn().ok()?;
-    let began = Instant::now();
-    while child.try_wait().ok()?.is_none() {
-        if began.elapsed() >= HOOK_WAIT {
+/// Returns an empty path if there is no such file.
+fn real_path(realpath: &mut Command, deadline: Instant) -> io::Result<String> {
+    let mut child = realpath.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    while child.try_wait()?.is_none() {
+        if Instant::now() >= deadline {
             // It is not waited for, because a hung mount may keep even a killed process.
-            child.kill().ok()?;
-            return None;
+            child.kill()?;
+            return Err(io::Error::other("its file server does not answer"));
         }
         thread::sleep(HOOK_POLL);
     }
-    let mut target = String::new();
-    child.stdout?.read_to_string(&mut target).ok()?;
-    Some(target.trim_end_matches('\0').into())
+    let target = child.stdout.map(io::read_to_string).transpose()?.unwrap_or_default();
+    Ok(target.trim_end_matches('\0').into())
 }
 
 /// Follows the links of a host's protected guests.
@@ -119,7 +117,7 @@ mod tests {
         let mounts = Mounts::parse(&format!("40 1 0:50 / {} rw - nfs4 nas:/vm rw,nolock", point.display()));
         let disk = |name| mounts.locate(StateKind::Disk, &point.join(name).to_string_lossy());
         let disks = ["absent.img", "db-2.img", "db.img"].map(disk);
-        assert_eq!(targets_promptly(&disks, &mounts), [disk("db-2.img")]);
+        assert_eq!(targets_promptly(&disks, &mounts), Ok(vec![disk("db-2.img")]));
 
         let mut guests = [Domain {
             instance: InstanceId([1; 16]),
@@ -134,5 +132,12 @@ mod tests {
         }];
         LinkReader::default().add_to(&mut guests, &mounts, Duration::from_secs(60)).await;
         assert_eq!(*guests[0].details.exclusive_disks, ["db.img", "db-2.img"].map(disk));
+    }
+
+    #[test]
+    fn a_path_that_gets_no_answer_is_unknown_and_not_a_plain_file() {
+        let silence = real_path(Command::new("sleep").arg("60"), Instant::now()).unwrap_err();
+        assert_eq!(silence.to_string(), "its file server does not answer");
+        assert!(real_path(&mut Command::new("/no/such/program"), Instant::now() + HOOK_WAIT).is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! The start guard's question about disks: which ones a definition would write, and the list that answers without a quorum.
 //!
-//! Nothing here calls libvirt, or waits for a file server that is down.
+//! Nothing here calls libvirt, or waits more than a moment for a file server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -33,6 +33,14 @@ pub enum DiskAnswer {
     Taken(DiskWriter),
     /// No quorum answered.
     NoQuorum,
+}
+
+/// The disks that a definition would write.
+#[derive(Debug, Default)]
+pub(super) struct WrittenDisks {
+    pub(super) disks: Vec<GuestFile>,
+    /// Why they may have names that are missing here.
+    pub(super) doubt: Option<String>,
 }
 
 impl GuardFiles {
@@ -72,22 +80,33 @@ impl GuardFiles {
         list.users(question)
     }
 
+    /// Returns whether the stored list names any guest.
+    pub(super) fn lists_any_disk(&self) -> bool {
+        let list = fs::File::open(self.data_dir.join(LIST));
+        list.is_ok_and(|file| BufReader::new(file).lines().nth(1).is_some())
+    }
+
     /// Returns the disks that a definition would write, under each name that this host has for them.
-    pub(super) fn written_disks(&self, text: &str) -> Vec<GuestFile> {
-        let Ok(document) = definition::document_of_any_length(text) else { return Vec::new() };
+    pub(super) fn written_disks(&self, text: &str) -> WrittenDisks {
+        let Ok(document) = definition::document_of_any_length(text) else { return WrittenDisks::default() };
         let names = BTreeSet::from_iter(needs::volumes(text).into_iter().map(|(pool, _)| pool));
         let pools = BTreeMap::from_iter(names.iter().filter_map(|name| self.pool(name)));
-        let host = HostView { mounts: Mounts::read().unwrap_or_default(), pools, ..HostView::default() };
+        let mounts = Mounts::read().map_err(|error| format!("it cannot read this host's mounts: {error}"));
+        let mut doubt = mounts.as_ref().err().cloned();
+        let host = HostView { mounts: mounts.unwrap_or_default(), pools, ..HostView::default() };
         let mut disks = needs::exclusive_disks(document.root_element(), &host);
         for disk in &mut disks {
             // QEMU is about to have it mounted, and only file servers are mounted on demand.
             disk.is_remote |= host.mounts.is_mounted_on_demand(Path::new(&disk.path));
         }
-        disks.extend(links::targets_promptly(&disks, &host.mounts));
+        match links::targets_promptly(&disks, &host.mounts) {
+            Ok(targets) => disks.extend(targets),
+            Err(why) => doubt = Some(why),
+        }
         let links = Vec::from_iter(disks.iter().flat_map(|disk| self.other_names(disk)));
         let spellings = server_names::other_spellings(&disks, server_names::resolve);
         disks.extend(links.into_iter().chain(spellings));
-        disks
+        WrittenDisks { disks, doubt }
     }
 
     /// Reads a storage pool from libvirt's files. A transient one has only the file of its state.

@@ -13,6 +13,7 @@ use quorumfence_machine::{
 };
 use serde::de::DeserializeOwned;
 
+use super::disks::WrittenDisks;
 use super::{DISK_QUESTION, DiskAnswer, GuardAnswer, GuardFiles, Marker, REFUSAL};
 use crate::hypervisor::definition;
 use crate::hypervisor::describe::{disks_digest, is_novas, one_line};
@@ -157,11 +158,11 @@ impl<'a> Hook<'a> {
 
     /// Refuses a start that would write a disk of a guest which runs here, or may run on another host.
     fn check_disks(&self, table: &GuardTable, has_quorum: bool) -> Option<String> {
-        let question =
-            DiskQuestion { instance: self.instance, disks: self.files.written_disks(self.checked_xml.as_ref()?) };
-        if question.disks.is_empty() {
+        let WrittenDisks { disks, doubt } = self.files.written_disks(self.checked_xml.as_ref()?);
+        if disks.is_empty() {
             return None;
         }
+        let question = DiskQuestion { instance: self.instance, disks };
         let answer = if has_quorum { self.ask_about_disks(&question).ok() } else { None };
         let is_confirmed = match answer {
             Some(DiskAnswer::Taken(writer)) => {
@@ -187,7 +188,14 @@ impl<'a> Hook<'a> {
                 return Some(self.disk_refusal(&user, &why));
             }
         }
-        None
+        let doubt = doubt.filter(|_| self.files.lists_any_disk())?;
+        Some(format!(
+            "{REFUSAL} {}, because {doubt}. A protected guest may be writing the same file. Try again when the storage \
+             works. If you are sure that nothing else uses its disks, run 'quorumfence agent guard allow {}' as root on \
+             this host first.",
+            self.name,
+            self.name_in_commands()
+        ))
     }
 
     /// libvirt has a status file for each guest with a process. A guest that is replaced passes its name on.

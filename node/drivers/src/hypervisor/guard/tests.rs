@@ -199,7 +199,7 @@ fn with_listed_disks(location: Location) -> Host {
     let host = Host::with(location, true);
     let mut list =
         DiskList { segment: "rack".parse().ok(), shared_storage: ["/san".into()].into(), ..DiskList::default() };
-    let disks = host.files.written_disks(&twin(&format!("{}{LUN}", file("/san/db", ""))));
+    let disks = host.files.written_disks(&twin(&format!("{}{LUN}", file("/san/db", "")))).disks;
     let guests = vec![GuestDisks {
         instance: GUEST,
         name: "db".into(),
