@@ -176,9 +176,9 @@ impl Identities {
         due
     }
 
-    pub(crate) fn probed(&mut self, (host, has_answered): &(HostId, bool), now: Millis) {
+    pub(crate) fn probed(&mut self, (host, may_answer): &(HostId, bool), now: Millis) {
         if let Some(old) = self.old_addresses.get_mut(host) {
-            old.misses = if *has_answered { 0 } else { old.misses + 1 };
+            old.misses = if *may_answer { 0 } else { old.misses + 1 };
             old.next_probe = Some(if old.misses == 1 { now } else { now + PROBE_INTERVAL });
         }
     }
@@ -242,17 +242,25 @@ impl Refusal {
     }
 }
 
-/// Returns whether anything answers at a host's old address.
+/// Returns whether anything may answer at a host's old address.
 pub(crate) async fn probe<P: Probes>(probes: P, host: HostId, address: IpAddr) -> (HostId, bool) {
-    let (to_ping, endpoint) = (address.to_string(), format!("tcp://{}", SocketAddr::new(address, SSH_PORT)));
-    let outcomes = join(probes.ping(&to_ping, PROBE_DEADLINE), probes.health(&endpoint, PROBE_DEADLINE)).await;
-    (host, <[_; 2]>::from(outcomes).contains(&Outcome::Observed(true)))
+    let endpoint = format!("tcp://{}", SocketAddr::new(address, SSH_PORT));
+    let address = address.to_string();
+    let outcomes = join(probes.ping(&address, PROBE_DEADLINE), probes.health(&endpoint, PROBE_DEADLINE)).await;
+    (host, !is_silence(&outcomes.into()))
+}
+
+/// Returns whether a probe has left and none was answered. One that cannot be sent shows nothing (rule 25).
+fn is_silence(outcomes: &[Outcome<bool>; 2]) -> bool {
+    let was_sent = outcomes.iter().any(|outcome| !matches!(outcome, Outcome::Refused(_)));
+    was_sent && !outcomes.contains(&Outcome::Observed(true))
 }
 
 impl<E: Environment> Controller<E> {
     /// Records that an agent's connection was refused.
     pub fn note_refusal(&self, agent: RefusedAgent) {
-        let (now, mut local) = (self.shared.clock.now(), self.shared.local());
+        let now = self.shared.clock.now();
+        let mut local = self.shared.local();
         local.watchlist.refused(&agent.host, now);
         local.identities.refuse(agent, now);
     }
@@ -344,7 +352,8 @@ mod tests {
 
     #[test]
     fn at_another_address_it_counts_once_the_old_one_has_stopped_answering() {
-        let (mut site, copy) = (Site::new(), at([192, 0, 2, 9]));
+        let mut site = Site::new();
+        let copy = at([192, 0, 2, 9]);
         for (has_answered, now) in
             [(true, 110_000), (false, 111_000), (true, 112_000), (false, 113_000), (false, 114_000)]
         {
@@ -364,5 +373,14 @@ mod tests {
         site.view.heard(&host("a"), boot(1), Millis(110_000), Millis(1000));
         assert!(!site.counts(2, &at(OLD), 500_000));
         assert!(site.counts(3, &at(OLD), 500_000));
+    }
+
+    #[test]
+    fn probes_that_cannot_be_sent_are_no_silence() {
+        let unsent = || Outcome::Refused(quorumfence_machine::Refusal::Unsupported);
+        let lost = || Outcome::Unknown(quorumfence_machine::Doubt::Timeout);
+        assert!(!is_silence(&[unsent(), unsent()]));
+        assert!(!is_silence(&[lost(), Outcome::Observed(true)]));
+        assert!(is_silence(&[unsent(), lost()]));
     }
 }
