@@ -101,10 +101,11 @@ impl Promise for Recovered {
         }
         if let Some(entry) = self.committed.entry(observation) {
             for event in entry.events {
+                // This needs the host's standing from before the event.
+                self.follow_regrouping(event);
                 self.fleet.take(&entry, event);
                 self.elsewhere.take(event, entry.at);
                 self.reports.take(&entry, event);
-                self.follow_regrouping(event);
                 self.take(event);
                 if let Event::HostAdmitted { host, boot } = event {
                     if self.quarantined.get(host) == Some(&Some(*boot)) {
@@ -278,7 +279,8 @@ impl Recovered {
         }
     }
 
-    /// A host that is admitted where evacuation is off gets its parked instances back, stopped.
+    /// A host that is admitted where evacuation is off gets the instances of its fence back, stopped. It may be
+    /// admitted before any plan has parked them.
     fn follow_regrouping(&mut self, event: &Event) {
         if let Event::HostReleased { host } = event {
             self.regrouped.insert(host.clone());
@@ -289,8 +291,10 @@ impl Recovered {
         } else if let Event::HostAdmitted { host, .. } = event
             && self.regrouped.contains(host)
         {
+            let was_fenced = self.fleet.standing(host) == Standing::Fenced;
             for row in self.instances.values_mut().filter(|row| row.holder.as_ref() == Some(host)) {
-                row.stopped_by_request |= row.parked.take_if(|why| *why == Parking::EvacuationDisabled).is_some();
+                let was_parked = row.parked.take_if(|why| *why == Parking::EvacuationDisabled).is_some();
+                row.stopped_by_request |= was_parked || (was_fenced && row.runs_on.is_empty());
             }
         }
     }
