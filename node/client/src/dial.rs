@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorumfence_drivers::names::NAMES;
 use quorumfence_machine::ControllerId;
+use quorumfence_machine::address::split_endpoint;
 use quorumfence_node_pki::identity;
 use quorumfence_node_pki::identity::Identity;
 use quorumfence_raft::{Peer, Resolver, controller_verifier};
@@ -35,8 +36,8 @@ pub const RESOLVER: Resolver = Resolver(|host| async move { NAMES.resolve(&host,
 
 /// Looks up the names in these addresses that were never resolved, so that they are known when they are needed.
 pub(crate) async fn learn_names(addresses: Vec<&String>) {
-    let hosts = Vec::from_iter(addresses.into_iter().filter_map(|address| address.rsplit_once(':')));
-    let lookups = Vec::from_iter(hosts.into_iter().map(|(host, _port)| NAMES.learn(host.trim_matches(['[', ']']))));
+    let hosts = Vec::from_iter(addresses.into_iter().filter_map(|address| split_endpoint(address)));
+    let lookups = Vec::from_iter(hosts.into_iter().map(|(host, _port)| NAMES.learn(host)));
     join_all(lookups).await;
 }
 

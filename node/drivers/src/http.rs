@@ -21,6 +21,7 @@ use tokio_rustls::TlsConnector;
 use crate::input;
 use crate::names::NAMES;
 use crate::order::SendDeadline;
+use quorumfence_machine::address::without_brackets;
 
 /// A system's whole CA bundle has a few hundred kilobytes.
 pub(crate) const CA_FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -67,7 +68,7 @@ impl HttpClient {
         if !is_tls && uri.scheme() != Some(&Scheme::HTTP) {
             return Err(Error::Address);
         }
-        let host = host.trim_matches(['[', ']']);
+        let host = without_brackets(host);
         let port = authority.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
         let header = authority.as_str().parse().map_err(|_| Error::Address)?;
         request.headers_mut().insert("host", header);

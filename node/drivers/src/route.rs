@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::single_flight::SingleFlight;
+use quorumfence_machine::address::without_brackets;
 
 const DNS_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -24,7 +25,7 @@ pub(crate) fn source_address(destination: IpAddr) -> Option<IpAddr> {
 
 /// Returns whether an address or a host name is this host's. It does not ask DNS, which may hang.
 pub(crate) fn is_own(server: &str) -> bool {
-    if let Ok(address) = server.trim_matches(['[', ']']).parse() {
+    if let Ok(address) = without_brackets(server).parse() {
         return source_address(address) == Some(address);
     }
     let own = rustix::system::uname().nodename().to_string_lossy().to_lowercase();

@@ -63,6 +63,7 @@
 
 // The state layer.
 mod added;
+pub mod address;
 mod command;
 pub mod definitions;
 pub mod desired;

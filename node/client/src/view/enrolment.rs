@@ -1,6 +1,7 @@
 //! Enrolments in words: the names of probes and devices, and what a change does to them.
 
 use quorumfence_drivers::fencing::agent;
+use quorumfence_machine::address::{split_endpoint, with_brackets};
 use quorumfence_machine::{Device, Enrolment};
 
 pub const PING: &str = "ping address";
@@ -36,8 +37,8 @@ pub fn devices_named<'a>(enrolment: &'a Enrolment, wanted: &str) -> Vec<&'a Devi
     let mut found: Vec<&Device> = Vec::new();
     for (level, row) in (1..).zip(&enrolment.levels) {
         for (number, device) in (1..).zip(&row.devices) {
-            let without_port = device.address.rsplit_once(':').map_or("", |(host, _)| host);
-            let names = [&*format!("{level}.{number}"), &device.name(), &device.address, without_port];
+            let host = split_endpoint(&device.address).map_or("", |(host, _)| host);
+            let names = [&*format!("{level}.{number}"), &device.name(), &device.address, host, &with_brackets(host)];
             if !wanted.is_empty() && names.contains(&wanted) && !found.iter().any(|other| other.is_same(device)) {
                 found.push(device);
             }

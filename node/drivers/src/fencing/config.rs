@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 
 use crate::secret::Secret;
+use quorumfence_machine::address::{is_ipv6, split, with_brackets};
 
 /// Options and secrets of one device.
 const OPTIONS_MAX: usize = 32;
@@ -89,16 +90,10 @@ pub(super) fn must_be_secret(name: &str) -> ConfigError {
 /// Splits `host`, `host:port`, an IPv6 address or `[address]:port`. The host keeps no brackets.
 pub(super) fn split_address(address: &str) -> Result<(&str, Option<u16>), ConfigError> {
     let malformed = || ConfigError(format!("{address:?} is not an address; write HOST or HOST:PORT"));
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, port)) if address.parse::<Ipv6Addr>().is_err() && !address.ends_with(']') => {
-            (host, Some(port.parse().ok().filter(|port| *port != 0).ok_or_else(malformed)?))
-        }
-        Some(_) | None => (address, None),
-    };
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let (host, port) = split(address);
+    let port = port.map(|port| port.parse().ok().filter(|port| *port != 0).ok_or_else(malformed)).transpose()?;
     let is_name = !host.starts_with('-') && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-    let is_v6 = host.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok())
-        && host.chars().all(|c| c.is_ascii_alphanumeric() || ":.%".contains(c));
+    let is_v6 = is_ipv6(host) && host.chars().all(|c| c.is_ascii_alphanumeric() || ":.%".contains(c));
     if (is_name && (1..=253).contains(&host.len())) || is_v6 { Ok((host, port)) } else { Err(malformed()) }
 }
 
@@ -106,7 +101,7 @@ pub(super) fn split_address(address: &str) -> Result<(&str, Option<u16>), Config
 pub fn with_port(address: &str, default: Option<u16>) -> Result<String, ConfigError> {
     let (host, port) = split_address(address)?;
     let host = host.parse::<Ipv6Addr>().map_or_else(|_| host.to_ascii_lowercase(), |ip| ip.to_string());
-    let host = if host.contains(':') { format!("[{host}]") } else { host };
+    let host = with_brackets(&host);
     Ok(port.or(default).map_or_else(|| host.clone(), |port| format!("{host}:{port}")))
 }
 

@@ -1,5 +1,6 @@
 //! Network disks of a definition: their servers, pools and logins.
 
+use quorumfence_machine::address::{with_brackets, without_brackets};
 use quorumfence_machine::{CephPool, NetworkDisk, Store};
 use roxmltree::Node;
 
@@ -51,8 +52,7 @@ fn servers<'a, 'input>(source: Node<'a, 'input>) -> impl Iterator<Item = Node<'a
 }
 
 fn address(server: Node<'_, '_>, protocol: &str) -> Option<String> {
-    let name = server.attribute("name")?.trim_matches(['[', ']']);
-    let host = if name.contains(':') { format!("[{name}]") } else { name.into() };
+    let host = with_brackets(without_brackets(server.attribute("name")?));
     let usual = DEFAULT_PORTS.iter().find(|(known, _)| *known == protocol).map(|(_, port)| *port);
     Some(match server.attribute("port").or(usual) {
         Some(port) => format!("{host}:{port}"),

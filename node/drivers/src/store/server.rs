@@ -3,6 +3,7 @@
 use std::net::{TcpStream, ToSocketAddrs};
 
 use quorumfence_machine::StoreReading;
+use quorumfence_machine::address::split_endpoint;
 
 use super::{ANSWER_TIMEOUT, failed, unchecked};
 
@@ -13,7 +14,7 @@ pub(super) fn check(protocol: &str, addresses: &[String]) -> StoreReading {
     let mut reading = unchecked("its definition names no port");
     // One server that is down must leave time for the others.
     let timeout = ANSWER_TIMEOUT / u32::try_from(addresses.len() + 1).unwrap_or(u32::MAX);
-    for address in addresses.iter().filter(|address| address.contains(':') && !address.ends_with(']')) {
+    for address in addresses.iter().filter(|address| split_endpoint(address).is_some()) {
         let Ok(resolved) = address.to_socket_addrs() else {
             reading = failed(format!("{address} cannot be resolved"));
             continue;

@@ -36,6 +36,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use futures_util::TryFutureExt;
+use quorumfence_machine::address::without_brackets;
 use quorumfence_machine::{ClusterId, PersonId, Platform, WallMillis};
 use quorumfence_node_core::environment;
 use quorumfence_node_core::environment::Environment;
@@ -225,7 +226,7 @@ fn targets_loopback(uri: &Uri, headers: &HeaderMap) -> bool {
     let header = headers.get(HOST).map(|host| Authority::try_from(host.as_bytes()).ok());
     let header = header.or_else(|| uri.authority().cloned().map(Some));
     let is_local = |host: &str| {
-        let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
+        let address = without_brackets(host).parse::<IpAddr>();
         host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
     };
     header.is_none_or(|authority| authority.is_some_and(|authority| is_local(authority.host())))

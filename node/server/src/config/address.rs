@@ -1,5 +1,6 @@
 //! Validation of addresses and URLs in a configuration.
 
+use quorumfence_machine::address::split_endpoint;
 use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use axum::http::Uri;
@@ -7,7 +8,7 @@ use axum::http::uri::Scheme;
 
 /// Checks that `address` is `host:port`.
 pub fn check_address(key: &str, address: &str) -> Result<(), String> {
-    let host_and_port = address.rsplit_once(':');
+    let host_and_port = split_endpoint(address);
     let port = host_and_port.and_then(|(_, port)| port.parse::<u16>().ok());
     if host_and_port.is_some_and(|(host, _)| !host.is_empty()) && port.is_some_and(|port| port > 0) {
         return Ok(());
@@ -24,7 +25,7 @@ pub fn check_peer_address(key: &str, address: &str) -> Result<(), String> {
         return check_address(key, address);
     }
     // The last group of an IPv6 address can look like a port, but a controller's port has four digits or more.
-    let meant = match address.rsplit_once(':') {
+    let meant = match split_endpoint(address) {
         Some((host, port)) if port.len() >= 4 && port.parse::<u16>().is_ok() && host.parse::<Ipv6Addr>().is_ok() => {
             format!("[{host}]:{port}")
         }

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use ipnet::IpNet;
 
 use super::{Controller, Sso, check_address, is_unspecified};
+use quorumfence_machine::address::{split_endpoint, with_brackets, without_brackets};
 
 pub(super) fn check(config: &Controller) -> Result<(), String> {
     let (certificate, key) = (config.console_certificate.is_some(), config.console_key.is_some());
@@ -62,10 +63,10 @@ impl Controller {
         if is_local || self.console_certificate.is_some() {
             return None;
         }
-        let (own, _port) = if is_unspecified(listen) { &self.advertise } else { listen }.rsplit_once(':')?;
+        let (own, _port) = split_endpoint(if is_unspecified(listen) { &self.advertise } else { listen })?;
         let url = self.console_url.as_deref().and_then(|url| reqwest::Url::parse(url).ok());
         let names = [Some(own), url.as_ref().and_then(reqwest::Url::host_str)].into_iter().flatten();
-        let names = BTreeSet::from_iter(names.map(|name| name.trim_matches(['[', ']']).to_string()));
+        let names = BTreeSet::from_iter(names.map(|name| without_brackets(name).to_string()));
         Some(names.into_iter().collect())
     }
 
@@ -74,9 +75,9 @@ impl Controller {
         let listen = self.console_listen.as_ref()?;
         let scheme =
             if self.console_certificate.is_some() || self.console_names().is_some() { "https" } else { "http" };
-        let host = if is_unspecified(listen) { &self.advertise } else { listen }.rsplit_once(':')?.0;
+        let host = with_brackets(split_endpoint(if is_unspecified(listen) { &self.advertise } else { listen })?.0);
         let given = self.console_url.as_deref().and_then(plain_url);
-        given.or(Some(format!("{scheme}://{host}:{}", listen.rsplit_once(':')?.1)))
+        given.or(Some(format!("{scheme}://{host}:{}", split_endpoint(listen)?.1)))
     }
 }
 

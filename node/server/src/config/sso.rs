@@ -1,5 +1,6 @@
 //! The `[console_sso]` table: single sign-on by OpenID Connect.
 
+use quorumfence_machine::address::without_brackets;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -82,7 +83,7 @@ impl Sso {
 
 /// Returns whether nobody on the network can read or change what goes to a URL.
 pub(crate) fn is_protected(url: &reqwest::Url) -> bool {
-    let address = url.host_str().and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
+    let address = url.host_str().and_then(|host| without_brackets(host).parse::<IpAddr>().ok());
     url.scheme() == "https" || (url.scheme() == "http" && address.is_some_and(|address| address.is_loopback()))
 }
 

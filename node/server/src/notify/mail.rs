@@ -9,6 +9,7 @@ use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use quorumfence_machine::address::without_brackets;
 use quorumfence_node_pki::directory::ControllerDescription;
 use quorumfence_proto::pb::ClearTarget;
 use reqwest::Url;
@@ -50,7 +51,7 @@ fn own_name(sender: &Mailbox) -> ClientId {
 impl Relay {
     pub(super) fn open(url: &Url, authorities: &[CertificateDer<'_>], target: &ClearTarget) -> Result<Self, String> {
         let host = url.host_str().filter(|_| url.username().is_empty() && url.password().is_none());
-        let host = host.ok_or("the URL needs a server, and takes no user or password")?.trim_matches(['[', ']']);
+        let host = without_brackets(host.ok_or("the URL needs a server, and takes no user or password")?);
         let tls = || {
             let add = |builder: lettre::transport::smtp::client::TlsParametersBuilder, der: &CertificateDer<'_>| {
                 Certificate::from_der(der.to_vec()).map(|certificate| builder.add_root_certificate(certificate))

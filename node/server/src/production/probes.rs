@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorumfence_drivers::names::NAMES;
+use quorumfence_machine::address::{split_endpoint, without_brackets};
 use quorumfence_machine::{Doubt, Outcome, Refusal};
 use quorumfence_node_core::environment::Probes;
 use rustix::io::Errno;
@@ -81,11 +82,6 @@ enum Protocol {
     Http { request: String },
 }
 
-/// Returns an IPv6 address without the brackets that it has in a URL.
-pub(crate) fn without_brackets(host: &str) -> &str {
-    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
-}
-
 impl Probe {
     /// Parses an address to ping.
     pub(crate) fn ping(address: &str) -> Result<Self, ProbeError> {
@@ -112,11 +108,10 @@ impl Probe {
             }
             _ => return None,
         };
-        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
+        let (host, port) = match split_endpoint(authority) {
             Some((host, port)) => (host, port.parse().ok()?),
-            None => (authority, default_port?),
+            None => (without_brackets(authority), default_port?),
         };
-        let host = without_brackets(host);
         (is_host(host) && port != 0).then(|| Self { host: host.into(), port, protocol })
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use quorumfence_machine::Millis;
+use quorumfence_machine::address::{split, with_brackets};
 use serde_json::Value;
 
 use super::{FoundDevice, PASSWORD, Remarks};
@@ -73,8 +74,8 @@ impl FoundDevice {
             let host = host.split('/').next().unwrap_or(host);
             // An account in the URL must not reach the site file.
             let host = host.rsplit('@').next().unwrap_or(host);
-            let host = if host.parse::<std::net::Ipv6Addr>().is_ok() { format!("[{host}]") } else { host.into() };
-            let has_port = host.contains(':') && !host.ends_with(']');
+            let has_port = split(host).1.is_some();
+            let host = with_brackets(host);
             port.filter(|_| !has_port).map_or_else(|| host.clone(), |port| format!("{host}:{}", port.trim()))
         });
         let device = Device { driver: Some(driver), address, ..Device::default() };

@@ -4,6 +4,7 @@ use super::bmc::system_in;
 use super::table::{self, Column, Row};
 use super::{Found, FoundDevice, PASSWORD, Remarks};
 use crate::file::{Device, Driver, Host, List, Name};
+use quorumfence_machine::address::split;
 
 const HOST: Column = ("host", &["host", "hostname", "name", "node", "nodename", "server", "servername", "hypervisor"]);
 const USER: Column = (
@@ -162,8 +163,7 @@ pub(super) fn passwords(text: &str) -> Result<Vec<Account>, String> {
 /// Returns a device's account: by its address or, for a BMC, by its host or the row `*`.
 pub(super) fn account<'a>(accounts: &'a mut [Account], host: &Name, device: &Device) -> Option<&'a Account> {
     let address = device.address.clone().unwrap_or_default().to_ascii_lowercase();
-    let bare = address.rsplit_once(':').filter(|_| !address.ends_with(']')).map_or(&*address, |(bare, _)| bare);
-    let keys = [&address, bare.trim_matches(['[', ']']), host.as_str(), "*"];
+    let keys = [&address, split(&address).0, host.as_str(), "*"];
     let keys = if device.driver() == Driver::Agent { &keys[..2] } else { &keys };
     let at = keys.iter().find_map(|key| accounts.binary_search_by(|account| account.key.as_str().cmp(key)).ok())?;
     accounts[at].is_used = true;

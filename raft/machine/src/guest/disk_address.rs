@@ -12,6 +12,7 @@
 //! Two disks are the same if they share an address. No name is resolved here: the guard asks under each spelling.
 
 use super::{GuestFile, Placement};
+use crate::address;
 use crate::id::SegmentId;
 
 /// A host's segment, with the paths that are declared as shared there.
@@ -85,12 +86,7 @@ impl GuestFile {
 
 /// A monitor has two ports, so the port is left out.
 fn rbd_address(image: &str, monitor: &str) -> String {
-    let host = match monitor.strip_prefix('[') {
-        Some(bracketed) => bracketed.split(']').next(),
-        None if monitor.matches(':').count() == 1 => monitor.split(':').next(),
-        None => None,
-    };
-    format!("{image} of monitor {}", host.unwrap_or(monitor))
+    format!("{image} of monitor {}", address::split(monitor).0)
 }
 
 #[cfg(test)]

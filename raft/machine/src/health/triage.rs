@@ -13,6 +13,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Advice, Finding, FindingKey, Findings, Inputs, RESTART_GRACE, Subject, UNKNOWN_GRACE, Urgency};
+use crate::address::split_endpoint;
 use crate::health::protection::{Assessment, Code};
 use crate::id::{ControllerId, HostId, SegmentId};
 use crate::state::State;
@@ -293,7 +294,7 @@ impl<'a> Triage<'a> {
 
 /// Returns the host whose name or ping address is in a controller's address.
 fn host_at<'a>(state: &'a State, address: &str) -> Option<&'a HostId> {
-    let machine = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
+    let (machine, _port) = split_endpoint(address)?;
     let mut hosts = state.hosts();
     let host = hosts.find(|host| {
         host.id.as_str() == machine || host.enrolment.iter().any(|known| known.pings().any(|ping| ping == machine))

@@ -3,6 +3,7 @@
 use std::process::{Command, Stdio};
 
 use quorumfence_machine::GuestFile;
+use quorumfence_machine::address::{split, with_brackets};
 
 /// In the path of a network disk, the server's addresses follow this.
 const SERVER: &str = " server ";
@@ -24,7 +25,7 @@ pub(super) fn other_spellings(disks: &[GuestFile], look_up: impl Fn(&str) -> Vec
         }
         let Some((_, names)) = known.iter().find(|(name, _)| *name == host) else { continue };
         for name in names.iter().filter(|name| *name != host) {
-            let name = if name.contains(':') { format!("[{name}]") } else { name.clone() };
+            let name = with_brackets(name);
             spellings.push(GuestFile { path: format!("{image}{SERVER}{name}{port}"), ..disk.clone() });
         }
     }
@@ -46,7 +47,7 @@ struct ServerDisk<'a> {
     image: &'a str,
     host: &'a str,
     /// With its colon, or empty.
-    port: &'a str,
+    port: String,
 }
 
 impl<'a> ServerDisk<'a> {
@@ -56,10 +57,8 @@ impl<'a> ServerDisk<'a> {
         if path.starts_with('/') || image.ends_with(" iscsi") || address.contains(' ') {
             return None;
         }
-        let (host, port) = match address.strip_prefix('[') {
-            Some(bracketed) => bracketed.split_once(']')?,
-            None => address.split_at(address.find(':').unwrap_or(address.len())),
-        };
+        let (host, port) = split(address);
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
         Some(Self { image, host, port })
     }
 }

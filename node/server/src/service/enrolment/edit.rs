@@ -1,5 +1,6 @@
 //! Merges an enrolment request into what a host has, so that a request never drops what it does not mention.
 
+use quorumfence_machine::address::without_brackets;
 use quorumfence_machine::{Added, Device, Driver, Enrolment, HostId, Level, PROBES_MAX, SegmentId};
 use quorumfence_node_client::view::enrolment::{HEALTH, PING, parts};
 use quorumfence_proto::{convert, pb};
@@ -25,9 +26,7 @@ impl Merge {
             Self::ReplaceUnlessShorter if given.len() < known.len() => known,
             Self::Replace | Self::ReplaceUnlessShorter => Vec::new(),
         };
-        let given = Vec::from_iter(
-            given.iter().map(|address| crate::production::probes::without_brackets(address).to_string()),
-        );
+        let given = Vec::from_iter(given.iter().map(|address| without_brackets(address).to_string()));
         let all = merged(kept, &given, String::eq);
         check_count(kind, &all).map(|()| all)
     }

@@ -16,6 +16,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use quorumfence_machine::address::{split_endpoint, with_brackets};
 use quorumfence_machine::{ClusterId, ControllerId, HostId, LogIndex, Millis, Role};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::join::{Target, controllers, join};
@@ -70,8 +71,8 @@ pub(in crate::cli::commands) struct HostArgs {
 impl HostArgs {
     /// Returns the console's address, on the interface that the controller listens on.
     pub(in crate::cli::commands) fn console_listen(&self, listen: &str) -> Option<String> {
-        let (address, _port) = listen.rsplit_once(':')?;
-        self.console.then(|| format!("{address}:{CONSOLE_PORT}"))
+        let (host, _port) = split_endpoint(listen)?;
+        self.console.then(|| format!("{}:{CONSOLE_PORT}", with_brackets(host)))
     }
 
     /// Checks what can be checked before anything is written or a token is spent. `cluster` is `None` for a new one.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::input;
 use quorumfence_machine::HostId;
+use quorumfence_machine::address::{split, with_brackets};
 use quorumfence_node_client::operation::canonical_text;
 use quorumfence_node_client::operation::enrolment::Enrol;
 use quorumfence_node_client::output::progress::Pause;
@@ -115,13 +116,9 @@ fn one_each<'a, T>(name: &str, values: &'a [T], count: usize) -> Result<Vec<&'a 
 }
 
 pub(super) fn address(bmc: &str) -> Result<String, Failure> {
-    let bare_v6 = bmc.parse::<std::net::Ipv6Addr>().is_ok();
-    let address = if bare_v6 {
-        format!("[{bmc}]:{BMC_PORT}")
-    } else if bmc.contains(':') && !bmc.ends_with(']') {
-        bmc.to_string()
-    } else {
-        format!("{bmc}:{BMC_PORT}")
+    let address = match split(bmc) {
+        (_, Some(_)) => bmc.to_string(),
+        (host, None) => format!("{}:{BMC_PORT}", with_brackets(host)),
     };
     check_address("--bmc", &address).map_err(|message| Failure::new(Exit::Usage, message))?;
     Ok(address)

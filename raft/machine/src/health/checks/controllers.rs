@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::address::{split_endpoint, with_brackets};
 use crate::health::protection::Code;
 use crate::health::{ControllerChecks, Finding, Findings, Inputs, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::id::ControllerId;
@@ -188,7 +189,7 @@ fn check_witness(state: &State, cluster: &Cluster, inputs: &Inputs, findings: &m
 /// Returns a host's mailbox directory if that is on an NFS export of the machine with this address.
 fn mailboxes_served_by<'a>(state: &'a State, host: &Host, address: &str) -> Option<&'a String> {
     let directory = state.segment_of(&host.id)?.policy.fencing.watchdog.0.as_ref()?;
-    let (machine, _port) = address.rsplit_once(':')?;
+    let machine = with_brackets(split_endpoint(address)?.0);
     for (store, reading) in &host.storage()?.stores {
         // A mount is named 'EXPORT on MOUNT POINT'.
         if let Store::Folder { mount, .. } = store

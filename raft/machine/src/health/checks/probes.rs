@@ -3,6 +3,7 @@
 use core::net::IpAddr;
 use std::collections::BTreeSet;
 
+use crate::address::{is_ipv6, split, without_brackets};
 use crate::command::Enrolment;
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, ProbeFailure};
@@ -44,15 +45,14 @@ pub(super) fn check_host(inputs: &Inputs, host: &Host, findings: &mut Findings) 
 }
 
 fn is_name(address: &str) -> bool {
-    let without_zone = address.trim_matches(['[', ']']).split('%').next().unwrap_or_default();
-    without_zone.parse::<IpAddr>().is_err()
+    let host = without_brackets(address);
+    !is_ipv6(host) && host.parse::<IpAddr>().is_err()
 }
 
 /// An HTTPS endpoint is left alone, because its certificate is for a name. The enrolment has checked the URL's syntax.
 fn has_needless_name(endpoint: &str) -> bool {
     let Some((scheme, rest)) = endpoint.split_once("://") else { return false };
-    let is_ipv6 = rest.starts_with('[');
-    scheme != "https" && !is_ipv6 && rest.split([':', '/', '?']).next().is_some_and(is_name)
+    scheme != "https" && rest.split(['/', '?']).next().is_some_and(|authority| is_name(split(authority).0))
 }
 
 fn unanswered(inputs: &Inputs, host: &Host, enrolment: &Enrolment) -> Option<Finding> {
