@@ -9,6 +9,7 @@ mod handle;
 mod jobs;
 mod leadership;
 mod members;
+mod open_writes;
 mod request;
 mod self_test;
 mod shared;
@@ -27,7 +28,7 @@ pub use digests::{DigestAnswer, DigestRound};
 use leadership::ClusterClock;
 pub use leadership::Leadership;
 pub use members::Members;
-use quorumfence_machine::{ClusterTime, ControllerId, LogIndex, State};
+use quorumfence_machine::{ClusterTime, ControllerId, LogIndex, Millis, State};
 use quorumfence_storage::{DurableLog, Expect, Fatal, Identity};
 use shared::Shared;
 use state_machine::StateMachine;
@@ -79,6 +80,9 @@ struct Inner<E: Environment> {
     options: Arc<Options>,
     raft: Raft<E>,
     batcher: ProposalBatcher<Waiting<E>>,
+    open_writes: open_writes::OpenWrites,
+    /// How many syncs had ended when one was last found under way, and since when that number stands.
+    syncs_seen: Mutex<Option<(u64, Millis)>>,
     durable: DurableLog<TypeConfig<E::Runtime>, E::Kv, Codec>,
     shared: Arc<Shared>,
     transport: E::Transport,

@@ -1,6 +1,7 @@
 //! Store handle: the open database, with a latch that stops it at the first failure.
 
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::error::Error;
@@ -14,6 +15,14 @@ use crate::kv::{Batch, Column, Kv, Pair, Pairs, Range};
 pub struct Store<K> {
     kv: K,
     latch: Arc<Latch>,
+    syncs: Arc<Syncs>,
+}
+
+#[derive(Debug, Default)]
+struct Syncs {
+    /// Each sync that is under way holds a clone.
+    under_way: Arc<()>,
+    ended: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -24,7 +33,7 @@ struct Latch {
 
 impl<K: Kv> Store<K> {
     pub(crate) fn new(kv: K, fatal: Fatal) -> Store<K> {
-        Store { kv, latch: Arc::new(Latch { failed: OnceLock::new(), fatal }) }
+        Store { kv, latch: Arc::new(Latch { failed: OnceLock::new(), fatal }), syncs: Arc::default() }
     }
 
     pub(crate) fn get(&self, column: Column, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
@@ -46,9 +55,15 @@ impl<K: Kv> Store<K> {
 
     pub(crate) async fn sync(&self) -> Result<(), Error> {
         self.refuse_if_stopped()?;
+        let _under_way = Arc::clone(&self.syncs.under_way);
         self.kv.sync().await.map_err(|error| self.stop(error))?;
+        self.syncs.ended.fetch_add(1, Ordering::Relaxed);
         // Another sync may have failed while this one ran; what it lost may be ours.
         self.refuse_if_stopped()
+    }
+
+    pub(crate) fn syncs_ended_if_busy(&self) -> Option<u64> {
+        (Arc::strong_count(&self.syncs.under_way) > 1).then(|| self.syncs.ended.load(Ordering::Relaxed))
     }
 
     pub(crate) async fn free_bytes(&self) -> Result<Option<u64>, Error> {

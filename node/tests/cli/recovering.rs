@@ -68,6 +68,8 @@ fn a_cluster_goes_on_with_the_controller_that_is_left_and_without_those_that_com
 }
 
 mod slow {
+    use quorumfence_faulty_disk::{Disk, Trouble};
+
     use super::*;
 
     fn copy_the_third(lab: &Lab) {
@@ -111,6 +113,50 @@ mod slow {
         assert_eq!(lab.items(&["status"])[0]["leader"], 1);
         lab.must(&["member", "demote", "3", "--yes"]);
         lab.must(&["member", "remove", "3", "--yes"]);
+    }
+
+    #[test]
+    #[ignore = "needs root and FUSE"]
+    fn a_quorum_whose_syncs_take_seconds_answers_a_change_and_feeds_its_watchdogs() {
+        let places = [(); 3].map(|()| tempfile::tempdir().expect("a temporary directory"));
+        let disks = places.each_ref().map(|place| {
+            std::fs::create_dir(place.path().join("mounted")).expect("a directory");
+            Disk::mount(&place.path().join("disk"), &place.path().join("mounted")).expect("FUSE")
+        });
+        let mut lab = Lab::empty();
+        let known = lab.found();
+        let first = lab.start_controller("c1");
+        lab.eventually(&["status"], |ran| ran.code == 0);
+        let [second, third] = ["2", "3"].map(|number| join(&mut lab, &known, number));
+        lab.must(&["arm", "--reason", "ready"]);
+        for process in [first, second, third] {
+            lab.stop(process);
+        }
+        let socket = lab.path("notify");
+        let manager = std::os::unix::net::UnixDatagram::bind(&socket).expect("a socket");
+        let variables = [("NOTIFY_SOCKET", socket.to_str().expect("a path")), ("WATCHDOG_USEC", "10000000")];
+        for (name, place) in ["c1", "c2", "c3"].into_iter().zip(&places) {
+            let (store, moved) = (lab.path(name).join("store"), place.path().join("mounted/store"));
+            assert!(std::process::Command::new("cp").arg("-r").args([&store, &moved]).status().expect("cp").success());
+            std::fs::remove_dir_all(&store).expect("it is stopped");
+            std::os::unix::fs::symlink(moved, store).expect("a link");
+            // The watchdog is for the process whose id systemd names.
+            let run = format!("WATCHDOG_PID=$$ exec \"$0\" controller run --config {name}/controller.toml");
+            lab.start_program("sh".as_ref(), &["-c", &run, env!("CARGO_BIN_EXE_quorumfence")], name, &variables);
+        }
+        lab.eventually(&["segment", "create", "rack-1"], |ran| ran.code == 0);
+        std::thread::spawn(move || while manager.recv(&mut [0; 64]).is_ok() {});
+
+        disks.iter().for_each(|disk| disk.set_trouble(Trouble::Slow(std::time::Duration::from_millis(2500))));
+        lab.must(&["disarm", "--reason", "slow"]);
+        lab.must(&["arm", "--reason", "slow"]);
+        disks.iter().for_each(|disk| disk.set_trouble(Trouble::None));
+        let events = lab.eventually(&["event", "list"], |ran| ran.code == 0).out;
+        assert_eq!(events.matches("armed: slow").count(), 2, "{events}");
+        for name in ["c1", "c2", "c3"] {
+            let log = std::fs::read_to_string(lab.path(&format!("{name}.log"))).expect("a log");
+            assert!(!log.contains("may restart this node"), "{log}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::raft::WriteResponse;
 use tokio::sync::oneshot;
@@ -24,24 +25,29 @@ const LINGER_MIN: Duration = Duration::from_millis(3);
 const LINGER_MAX: Duration = Duration::from_millis(10);
 
 type Config<E> = TypeConfig<<E as Environment>::Runtime>;
-type Written<E> = Result<WriteResponse<Config<E>>, RaftError<Config<E>, ClientWriteError<Config<E>>>>;
+pub(super) type Written<E> = Result<WriteResponse<Config<E>>, RaftError<Config<E>, ClientWriteError<Config<E>>>>;
 
 /// A proposal and its reply channel.
 pub(super) type Waiting<E> = (Proposal, oneshot::Sender<Written<E>>);
 
 impl<E: Environment> Replica<E> {
-    /// Hands a proposal to consensus, and returns when it is applied and durable here.
-    pub(super) async fn write(&self, proposal: Proposal) -> Written<E> {
-        let guard = self.inner.batcher.enter(self.inner.options.batch_threshold);
-        if !guard.should_batch {
-            return self.inner.raft.client_write(proposal).await.map(WriteResponse::from);
-        }
-        let (answer, answered) = oneshot::channel();
-        if let Some(batch) = guard.join::<E::Runtime>((proposal, answer)) {
-            // Spawned, or a client that disconnects would cancel the whole batch. Ends with consensus at the latest.
-            drop(E::Runtime::spawn(write_all::<E>(self.inner.raft.clone(), batch)));
-        }
-        answered.await.unwrap_or(Err(RaftError::Fatal(Fatal::Stopped)))
+    /// Hands a proposal to consensus, and ends when it is applied and durable here. It does not keep the replica alive.
+    pub(super) fn write(&self, proposal: Proposal) -> BoxFuture<'static, Written<E>> {
+        let raft = self.inner.raft.clone();
+        let batcher = ProposalBatcher(Arc::clone(&self.inner.batcher.0));
+        let threshold = self.inner.options.batch_threshold;
+        Box::pin(async move {
+            let guard = batcher.enter(threshold);
+            if !guard.should_batch {
+                return raft.client_write(proposal).await.map(WriteResponse::from);
+            }
+            let (answer, answered) = oneshot::channel();
+            if let Some(batch) = guard.join::<E::Runtime>((proposal, answer)) {
+                // Spawned, or a client that disconnects would cancel the whole batch. Ends with consensus at the latest.
+                drop(E::Runtime::spawn(write_all::<E>(raft, batch)));
+            }
+            answered.await.unwrap_or(Err(RaftError::Fatal(Fatal::Stopped)))
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Request handler: authorizes and serves requests from peers.
 
+use futures_util::FutureExt;
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
@@ -7,6 +8,8 @@ use quorumfence_machine::{Actor, Change, Command, ControllerId, RequestId, Versi
 use quorumfence_proto::{convert, pb};
 
 use super::Replica;
+use super::batching::Written;
+use super::open_writes::Answer;
 use crate::codec::{log_id_from_pb, log_id_to_pb, snapshot, vote_from_pb, vote_to_pb};
 use crate::error::chain;
 use crate::types::{LogId, Proposal, Snapshot, TypeConfig, Vote};
@@ -154,20 +157,16 @@ impl<E: Environment> Replica<E> {
         let version = change.version_after(self.version());
         let command = Command { by, wall: self.inner.clock.wall(), clock, request, change };
         E::pass(Failpoint::ProposeBeforeWrite).await;
-        let write = self.write(Proposal { version, command: command.into() });
-        let written = E::Runtime::timeout(self.inner.options.call_deadline.into(), write)
+        let write = self.write(Proposal { version, command: command.into() }).map(answer_to_write::<E>).boxed();
+        let answer = match request {
+            Some(request) => self.inner.open_writes.answer(request, self.inner.clock.now(), write).boxed(),
+            None => write,
+        };
+        let answer = E::Runtime::timeout(self.inner.options.call_deadline.into(), answer)
             .await
             .map_err(|_| HandleError::Unknown("the entry was not applied in time".into()))?;
         E::pass(Failpoint::ProposeAfterWrite).await;
-        match written {
-            Ok(written) => Ok(Response::Propose(pb::ProposeReply {
-                log_id: Some(log_id_to_pb(&written.log_id)),
-                answered: Some(written.response.reply.into()),
-            })),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Ok(forwarded(forward)),
-            Err(RaftError::APIError(error)) => Err(HandleError::Unknown(error.to_string())),
-            Err(RaftError::Fatal(fatal)) => Err(HandleError::Unknown(fatal.to_string())),
-        }
+        answer
     }
 
     async fn serve_read_index(&self) -> Result<Response, HandleError> {
@@ -257,6 +256,18 @@ fn proposal(message: pb::ProposeRequest) -> Result<(Actor, Option<RequestId>, Ch
         None => None,
     };
     Ok((convert::required(message.by, "by")?, request, convert::required(message.change, "change")?))
+}
+
+fn answer_to_write<E: Environment>(written: Written<E>) -> Answer {
+    match written {
+        Ok(written) => Ok(Response::Propose(pb::ProposeReply {
+            log_id: Some(log_id_to_pb(&written.log_id)),
+            answered: Some(written.response.reply.into()),
+        })),
+        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Ok(forwarded(forward)),
+        Err(RaftError::APIError(error)) => Err(HandleError::Unknown(error.to_string())),
+        Err(RaftError::Fatal(fatal)) => Err(HandleError::Unknown(fatal.to_string())),
+    }
 }
 
 fn forwarded<R: Runtime>(forward: ForwardToLeader<TypeConfig<R>>) -> Response {

@@ -1,6 +1,7 @@
 //! Replica status and replication progress.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -9,7 +10,10 @@ use quorumfence_machine::{ControllerId, LogIndex, Millis};
 
 use super::Replica;
 use crate::types::LogId;
-use crate::{Environment, Peer, ReadError, Sent, Term, Transport};
+use crate::{Clock, Environment, Peer, ReadError, Sent, Term, Transport};
+
+/// A disk on which no sync ends in this time is not slow, but hangs.
+const SYNC_TIME_MAX: Millis = Millis(30_000);
 
 /// How a replica is doing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,6 +102,16 @@ impl<E: Environment> Replica<E> {
         let raft = &self.inner.raft;
         raft.with_raft_state(|_| ()).await.map_err(|_| ReadError::Stopped)?;
         raft.with_state_machine(|_| Box::pin(std::future::ready(()))).await.map_err(|_| ReadError::Stopped)
+    }
+
+    /// Returns whether this replica waits for a disk that is slow, but whose syncs still end.
+    pub fn waits_for_slow_disk(&self) -> bool {
+        let Some(ended) = self.inner.durable.syncs_ended_if_busy() else { return false };
+        let now = self.inner.clock.now();
+        let mut seen = self.inner.syncs_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.take_if(|(earlier, _)| *earlier != ended);
+        let (_, since) = *seen.get_or_insert((ended, now));
+        now - since < SYNC_TIME_MAX
     }
 
     /// Returns how this replica is doing.

@@ -126,3 +126,22 @@ async fn each_of_a_crowd_gets_its_own_answer_although_the_first_ones_hang_up() {
     let missing: Vec<_> = (0..20).filter(|number| !has_segment(leader, &format!("s{number}"))).collect();
     assert_eq!(missing, [5, 6, 7, 8, 9], "what was given up before its group left is not written");
 }
+
+#[tokio::test(flavor = "local")]
+async fn a_request_that_is_repeated_while_a_disk_is_slow_is_one_entry() {
+    let call_deadline = Millis(DEADLINE.as_secs() * 1000);
+    let group = Group::bootstrap_with(1, Options { call_deadline, ..Options::fast() }).await;
+    let leader = group.leader().await;
+    let before = create(leader, "before").await;
+    assert!(!leader.waits_for_slow_disk());
+    let held = group.running[&1].syncs.gate.write().await;
+    let propose = || leader.propose(operator(), Some(quorumfence_machine::RequestId([7; 16])), creation("slow"));
+    for _ in 0..3 {
+        tokio::time::timeout(std::time::Duration::from_millis(50), propose()).await.expect_err("no sync has ended");
+    }
+    eventually("it waits for its disk", || async { leader.waits_for_slow_disk() }).await;
+
+    drop(held);
+    let (at, _) = propose().await.unwrap();
+    assert_eq!((at.0, leader.status().last_log), (before.0 + 1, Some(at)));
+}

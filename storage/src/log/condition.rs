@@ -27,6 +27,11 @@ impl<C: RaftTypeConfig, K: Kv, E> DurableLog<C, K, E> {
         self.store()?.free_bytes().await
     }
 
+    /// Returns how many syncs have ended so far; `None` unless another is under way.
+    pub fn syncs_ended_if_busy(&self) -> Option<u64> {
+        self.store().ok()?.syncs_ended_if_busy()
+    }
+
     /// Notes for good that this log lacks entries which its node had acknowledged.
     pub async fn mark_rolled_back(&self) -> Result<(), Error> {
         let mut batch = Batch::default();

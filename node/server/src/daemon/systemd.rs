@@ -76,7 +76,8 @@ impl ServiceManager {
     /// Pings the watchdog if the liveness checks pass. A hung node sends no ping, and systemd restarts it.
     pub(crate) async fn ping_watchdog(&self, live: impl Future<Output = Vec<Check>>) {
         let Some(watchdog) = &self.watchdog else { return };
-        match timeout(watchdog.period(), live).await {
+        // A late ping still helps, and the checks themselves may wait for most of one period.
+        match timeout(2 * watchdog.period(), live).await {
             Ok(checks) if checks.iter().all(|check| check.failure.is_none()) => notify(&[NotifyState::Watchdog]),
             Ok(checks) => {
                 tracing::warn!(?checks, "a liveness check failed; the service manager may restart this node")

@@ -29,6 +29,8 @@ impl<E: Environment> Monitored for Node<E> {
         let hangs = match check_liveness {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
+            // Both loops wait for syncs, and a restart would make the disk no faster.
+            Err(_) if self.controller.replica().waits_for_slow_disk() => None,
             Err(_) => {
                 Some(format!("consensus or the loop that applies entries did not answer within {LIVENESS_TIMEOUT}"))
             }
