@@ -71,6 +71,18 @@ pub trait Transport: Clone + Send + Sync + 'static {
         async { Ok(None) }
     }
 
+    /// Asks a peer whether this replica's store is an old copy. MUST return within the deadline.
+    ///
+    /// `None` means that the peer or this transport does not know the question.
+    fn ask_about_store(
+        &self,
+        _peer: &Peer,
+        _question: pb::StoreQuestion,
+        _deadline: Duration,
+    ) -> impl Future<Output = Result<Option<pb::StoreReply>, CallError>> + Send {
+        async { Ok(None) }
+    }
+
     /// Returns the progress of a snapshot in flight to a peer. For display only, and optional.
     fn snapshot_sent(&self, _to: ControllerId) -> Option<Sent> {
         None

@@ -11,6 +11,8 @@
 //! | the leader | The member denies an entry that it has acknowledged in this term. |
 //! | any member | The member has restarted with fewer entries than it had applied at an earlier link test. |
 //!
+//! A member that restarts also asks for the verdict itself, before it votes.
+//!
 //! The second kind of knowledge is saved with each test of the disk, so that it outlasts a cold start.
 
 use std::collections::BTreeMap;
@@ -47,6 +49,14 @@ struct PeerLog {
     stored: u64,
     #[prost(bool, tag = "3")]
     has_gone_back: bool,
+}
+
+impl PeerLog {
+    /// Only its position at the start counts, since a new leader may have refilled its log by now. This also clears a
+    /// member whose right directory has been put back.
+    fn has_gone_back_in(&self, run: u64, index_at_start: u64) -> bool {
+        if self.run == Some(run) { self.has_gone_back } else { index_at_start < self.stored }
+    }
 }
 
 /// The format in the store.
@@ -130,14 +140,16 @@ impl Peers {
         self.with(id, |known| known.log.has_gone_back.then_some(known.log.stored))
     }
 
+    /// Returns whether one start of a member lacks entries that the member had stored.
+    pub(crate) fn has_gone_back_in(&self, id: ControllerId, run: u64, index_at_start: u64) -> bool {
+        self.with(id, |known| known.log.has_gone_back_in(run, index_at_start))
+    }
+
     /// Takes the reply to a link test. The replies of one member MUST come in the order in which it made them.
     pub(crate) fn note_reply(&self, id: ControllerId, reply: &pb::LinkTestReply) {
         self.with(id, |known| {
-            // Only its position at the start counts, since a new leader may have refilled its log by now. This also
-            // clears a member whose right directory has been put back.
-            if known.log.run.replace(reply.run) != Some(reply.run) {
-                known.log.has_gone_back = reply.index_at_start < known.log.stored;
-            }
+            known.log.has_gone_back = known.log.has_gone_back_in(reply.run, reply.index_at_start);
+            known.log.run = Some(reply.run);
             if !known.log.has_gone_back {
                 known.log.stored = known.log.stored.max(reply.applied);
             }

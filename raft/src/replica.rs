@@ -17,6 +17,7 @@ mod shutdown;
 mod start;
 mod state_machine;
 mod status;
+mod store_check;
 mod version_negotiation;
 
 use std::fmt;
@@ -81,6 +82,8 @@ struct Inner<E: Environment> {
     raft: Raft<E>,
     batcher: ProposalBatcher<Waiting<E>>,
     open_writes: open_writes::OpenWrites,
+    /// Set while it asks the others whether its store is an old copy.
+    holds_votes: watch::Sender<bool>,
     /// How many syncs had ended when one was last found under way, and since when that number stands.
     syncs_seen: Mutex<Option<(u64, Millis)>>,
     durable: DurableLog<TypeConfig<E::Runtime>, E::Kv, Codec>,

@@ -246,6 +246,17 @@ impl Transport for Grpc {
         unless_unknown(deadline, client.digest(request)).await
     }
 
+    async fn ask_about_store(
+        &self,
+        peer: &Peer,
+        question: pb::StoreQuestion,
+        deadline: Duration,
+    ) -> Result<Option<pb::StoreReply>, CallError> {
+        let tls = self.pool().tls.clone();
+        let mut client = DigestsClient::new(self.new_channel(peer, &tls)?);
+        unless_unknown(deadline, client.check_store(question)).await
+    }
+
     fn snapshot_sent(&self, to: ControllerId) -> Option<Sent> {
         self.snapshots().get(&to).filter(|sent| sent.has_changed().is_ok()).map(|sent| *sent.borrow())
     }

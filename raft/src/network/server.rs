@@ -26,7 +26,7 @@ pub fn raft_service<E: Environment>(replica: Replica<E>, closed: watch::Receiver
         .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX)
 }
 
-/// Returns the service that tells other controllers the replica's digest. It needs the same TLS as [`raft_service`].
+/// Returns the service that lets other controllers compare their stores with the replica's. It needs the same TLS as [`raft_service`].
 pub fn digest_service<E: Environment>(replica: Replica<E>) -> DigestsServer<Replica<E>> {
     DigestsServer::new(replica)
 }
@@ -39,6 +39,14 @@ impl<E: Environment> Digests for Replica<E> {
     ) -> Result<tonic::Response<pb::DigestReply>, Status> {
         let from = sender(&request)?;
         let reply = self.answer_digest(from, request.into_inner()).await;
+        reply.map(tonic::Response::new).map_err(|error| status(&error))
+    }
+
+    async fn check_store(
+        &self,
+        request: tonic::Request<pb::StoreQuestion>,
+    ) -> Result<tonic::Response<pb::StoreReply>, Status> {
+        let reply = self.answer_store_question(sender(&request)?, request.into_inner());
         reply.map(tonic::Response::new).map_err(|error| status(&error))
     }
 }

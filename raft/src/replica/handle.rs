@@ -41,6 +41,9 @@ impl<E: Environment> Replica<E> {
         if self.stopped() {
             return Err(HandleError::Stopped);
         }
+        if matches!(request, Request::Vote(_) | Request::PreVote(_) | Request::TransferLeader(_)) {
+            self.may_vote().await?;
+        }
         let accepts_sender = match claim(&request)? {
             Some(claim) if claim.sender != from => {
                 return Err(HandleError::Impostor { certificate: from, claimed: claim.sender });

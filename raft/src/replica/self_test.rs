@@ -17,7 +17,7 @@ use crate::{CallError, Clock, Environment, HandleError, Peer, Transport};
 const PADDING_BYTES: usize = 32 << 10;
 
 /// Time for the connection, the handshake and the exchange together.
-const LINK_DEADLINE: Duration = Duration::from_secs(3);
+pub(super) const LINK_DEADLINE: Duration = Duration::from_secs(3);
 
 pub(super) const ROLLED_BACK: &str = "this controller has gone back in time: its store lacks entries that it had \
     acknowledged, so it could elect a second leader. Take it out with 'quorumfence member demote' and 'member remove', \
@@ -144,6 +144,14 @@ impl<E: Environment> Replica<E> {
         words
     }
 
+    /// Stops this replica for good, and returns what to tell a peer.
+    pub(super) async fn stop_as_old_copy(&self) -> HandleError {
+        // Not every member may know this, so the store itself must refuse from now on.
+        let marked = self.inner.durable.mark_rolled_back().await;
+        self.inner.end.stop(ROLLED_BACK.into());
+        marked.map_or_else(|error| HandleError::Unknown(chain(&error)), |()| HandleError::Stopped)
+    }
+
     /// Answers a link test. `from` is who the peer's certificate says it is.
     pub async fn answer_link_test(
         &self,
@@ -158,11 +166,7 @@ impl<E: Environment> Replica<E> {
         }
         let own = &self.inner.introduction;
         if test.lost_index > Some(own.index_at_start) && self.is_member(from) {
-            // Not every member may know this, so the store itself must refuse from now on.
-            let marked = self.inner.durable.mark_rolled_back().await;
-            self.inner.end.stop(ROLLED_BACK.into());
-            marked.map_err(|error| HandleError::Unknown(chain(&error)))?;
-            return Err(HandleError::Stopped);
+            return Err(self.stop_as_old_copy().await);
         }
         if !test.sender_address.is_empty() {
             self.inner.peers.note_announced(from, test.sender_address);

@@ -82,12 +82,19 @@ impl Link {
     }
 }
 
-/// Tests until the controller stops.
-pub(super) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
-    tokio::select! {
-        biased;
-        () = shared.stop.stopped() => {}
-        _ = join3(check_disk(&shared), check_links(&shared), record_moves(&shared)) => {}
+/// Tests until the controller stops. The replica holds its votes from this call on, until it has asked about its store.
+pub(super) fn run<E: Environment>(shared: Arc<Shared<E>>) -> impl Future<Output = ()> {
+    let store_check = shared.replica.check_store_before_voting();
+    async move {
+        let links = async {
+            store_check.await;
+            check_links(&shared).await;
+        };
+        tokio::select! {
+            biased;
+            () = shared.stop.stopped() => {}
+            _ = join3(check_disk(&shared), links, record_moves(&shared)) => {}
+        }
     }
 }
 

@@ -78,6 +78,31 @@ impl Transport for SimTransport {
         answer.map(Some).map_err(|error| refusal(&error))
     }
 
+    async fn ask_about_store(
+        &self,
+        peer: &Peer,
+        question: pb::StoreQuestion,
+        deadline: Duration,
+    ) -> Result<Option<pb::StoreReply>, CallError> {
+        let (from, to) = (self.me, peer.id);
+        self.connect(to, Demand { is_large: false, needs_new_connection: true }, deadline).await?;
+        let errand = Errand {
+            from: Place::Controller(from),
+            to: Place::Controller(to),
+            what: "store question".into(),
+            arrives: Arrives::Once,
+        };
+        let serve = || {
+            let network = Arc::clone(&self.network);
+            async move {
+                let station = network.station(to)?;
+                station.node.spawn(async move { station.replica.answer_store_question(from, question) }).await.ok()
+            }
+        };
+        let answer = self.network.ask(errand, deadline, serve).await.ok_or(CallError::TimedOut)?;
+        answer.map(Some).map_err(|error| refusal(&error))
+    }
+
     async fn call(&self, peer: &Peer, lane: Lane, request: Request, deadline: Duration) -> Result<Response, CallError> {
         let (from, to) = (self.me, peer.id);
         let errand = Errand {
