@@ -55,6 +55,7 @@ pub use self::counters::{DURATION_BUCKETS, DurationHistogram, EventCounters, Loc
 pub use self::dry_run::DryRunResult;
 pub use self::health::{SelfReport, add_device_facts};
 pub use self::host_health::{DeviceCheck, HostHealth, Readiness};
+pub use self::identity::KnownMachines;
 pub use self::local_state::LocalState;
 pub(crate) use self::local_state::{Disconnect, OrderKey, OutboundMessage};
 pub use self::phases::Phases;

@@ -75,6 +75,11 @@ pub trait Probes: Clone + Send + Sync + 'static {
     /// Sends one echo request.
     fn ping(&self, address: &str, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
 
+    /// Returns the addresses that a name had when it was last probed; none if that is not known.
+    fn last_addresses(&self, _name: &str) -> Vec<std::net::IpAddr> {
+        Vec::new()
+    }
+
     /// Asks a health endpoint once.
     fn health(&self, endpoint: &str, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
 

@@ -85,7 +85,8 @@ impl Resolver {
         known?.first().map(SocketAddr::ip)
     }
 
-    fn last_known(&self, host: &str) -> Option<Vec<SocketAddr>> {
+    /// Returns the addresses that a name had at its last lookup, without a new one.
+    pub fn last_known(&self, host: &str) -> Option<Vec<SocketAddr>> {
         lock(&self.known.addresses).get(host).cloned()
     }
 

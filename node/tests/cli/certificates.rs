@@ -25,7 +25,7 @@ const LIFE: Duration = Duration::from_secs(30);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Gives a stopped agent a certificate that expired this long ago.
-fn expire(lab: &Lab, host: &str, ago: Duration) -> Identity {
+pub(super) fn expire(lab: &Lab, host: &str, ago: Duration) -> Identity {
     let authority = ControllerDirectory::open(&lab.path("c1")).and_then(|directory| directory.authority());
     let directory = AgentDirectory::open(&lab.path(host)).expect("it has joined");
     let present = directory.identity().expect("it has joined");

@@ -142,3 +142,16 @@ fn an_old_copy_of_a_controller_stops_and_its_original_goes_on() {
     }
     assert!(!lab.must(&words("member list")).contains(&address));
 }
+
+#[test]
+fn an_agent_whose_handshake_fails_is_named_also_by_a_restarted_controller() {
+    let (mut lab, controller, agent) = one_host();
+    let saved = lab.path("c1/machines.json");
+    lab.eventually(&["status"], |_| std::fs::read_to_string(&saved).is_ok_and(|text| text.contains("host1")));
+    lab.kill(agent);
+    lab.kill(controller);
+    lab.start_controller("c1");
+    super::certificates::expire(&lab, "host1", 2 * quorumfence_node_pki::validity::RENEWAL_GRACE);
+    lab.start(&RUN_AGENT, "expired");
+    shows(&lab, "status", "the agent of host1 at 127.0.0.1 cannot connect: its certificate expired too long ago");
+}

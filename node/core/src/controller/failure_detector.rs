@@ -110,7 +110,7 @@ struct FailureDetector<E: Environment> {
     network: network::Scheduler,
     network_probes: FuturesUnordered<BoxFuture<'static, network::ProbeResult>>,
     /// Probes of the addresses that hosts had before a new boot.
-    old_address_probes: FuturesUnordered<BoxFuture<'static, (HostId, bool)>>,
+    old_address_probes: FuturesUnordered<BoxFuture<'static, (HostId, identity::Probed)>>,
     suspected: Vec<HostId>,
     /// The applied index at the last search for missing inventories.
     unlisted_at: Option<LogIndex>,

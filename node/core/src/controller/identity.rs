@@ -12,6 +12,9 @@
 //!
 //! Invariant: a new boot id proves nothing while the boot before shows life (rule 80 in deploy/docs/safety.md).
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -67,6 +70,25 @@ struct OldAddress {
     /// `None` while a probe is under way.
     next_probe: Option<Millis>,
     misses: u32,
+    /// An earlier process of this controller has noted the address, perhaps before the site was renumbered.
+    is_remembered: bool,
+}
+
+/// The result of the probes of an old address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Probed {
+    Answered,
+    Silent,
+    NotSent,
+}
+
+/// What a controller has learnt about the machines behind hosts' names, and must know again after a restart.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KnownMachines {
+    /// The address of each host's agent.
+    pub addresses: BTreeMap<HostId, IpAddr>,
+    /// The boots that have run beside another boot of their host.
+    pub copies: BTreeSet<(HostId, BootId)>,
 }
 
 /// What one controller knows about the machines behind hosts' names.
@@ -126,7 +148,7 @@ impl Identities {
                 shows_life |= wrote - last.at > patience && now - wrote <= ANSWER_FRESH;
             }
             if let Some(old) = known_address.filter(|old| claimant.has_left(*old)) {
-                shows_life |= self.may_answer(&host.id, old, now);
+                shows_life |= self.may_answer(&host.id, old, last.is_none(), now);
             }
         }
         if shows_life {
@@ -141,12 +163,15 @@ impl Identities {
         if self.copies.contains(&claim) {
             return true;
         }
-        if self.claims.len() + self.copies.len() >= REFUSALS_MAX {
+        if self.claims.len() >= REFUSALS_MAX {
             self.claims.retain(|_, since| now - *since <= REFUSAL_LIFE);
         }
         let since = *self.claims.entry(claim.clone()).or_insert(now);
         let is_copy = other_heard_at.is_some_and(|heard_at| heard_at - since >= SHOWN_AFTER);
-        if is_copy && self.copies.len() < REFUSALS_MAX {
+        if is_copy {
+            if self.copies.len() >= REFUSALS_MAX {
+                self.copies.pop_first();
+            }
             self.claims.remove(&claim);
             self.copies.insert(claim);
         }
@@ -154,8 +179,8 @@ impl Identities {
     }
 
     /// Has a host's old address probed, and returns whether it may still answer.
-    fn may_answer(&mut self, host: &HostId, address: IpAddr, now: Millis) -> bool {
-        let fresh = || OldAddress { address, wanted_at: now, next_probe: Some(now), misses: 0 };
+    fn may_answer(&mut self, host: &HostId, address: IpAddr, is_remembered: bool, now: Millis) -> bool {
+        let fresh = || OldAddress { address, wanted_at: now, next_probe: Some(now), misses: 0, is_remembered };
         let old = self.old_addresses.entry(host.clone()).or_insert_with(fresh);
         if old.address != address {
             *old = fresh();
@@ -176,9 +201,15 @@ impl Identities {
         due
     }
 
-    pub(crate) fn probed(&mut self, (host, may_answer): &(HostId, bool), now: Millis) {
+    pub(crate) fn probed(&mut self, (host, probed): &(HostId, Probed), now: Millis) {
         if let Some(old) = self.old_addresses.get_mut(host) {
-            old.misses = if *may_answer { 0 } else { old.misses + 1 };
+            old.misses = match probed {
+                Probed::Silent => old.misses + 1,
+                // No route leads to the network that the site had before.
+                Probed::NotSent if old.is_remembered => old.misses + 1,
+                // A probe that cannot be sent shows nothing (rule 25).
+                Probed::NotSent | Probed::Answered => 0,
+            };
             old.next_probe = Some(if old.misses == 1 { now } else { now + PROBE_INTERVAL });
         }
     }
@@ -211,12 +242,17 @@ impl Identities {
         self.own_addresses.remove(host);
     }
 
-    /// Returns a host's first ping address that its agent does not have. Names are not looked up.
-    fn foreign_ping(&self, host: &Host) -> Option<String> {
+    pub(super) fn refuses_other_host_at(&self, host: &HostId, address: IpAddr) -> bool {
+        self.refusals.keys().any(|(other, at)| other != host && *at == Some(address))
+    }
+
+    /// Returns a host's first ping address that its agent does not have. A name counts by its last lookup.
+    fn foreign_ping(&self, host: &Host, look_up: impl Fn(&str) -> Vec<IpAddr>) -> Option<String> {
         let own = self.own_addresses.get(&host.id).filter(|own| !own.is_empty())?;
         // The forecast has words of its own for a loopback address, and agents report no link-local ones.
-        let is_foreign = |address: IpAddr| !own.contains(&address) && !is_local_only(address);
-        host.enrolment.as_ref()?.pings().find(|ping| ping.parse().is_ok_and(is_foreign)).cloned()
+        let is_foreign = |address: &IpAddr| !own.contains(address) && !is_local_only(*address);
+        let addresses = |ping: &str| ping.parse().map_or_else(|_| look_up(ping), |address| vec![address]);
+        host.enrolment.as_ref()?.pings().find(|ping| addresses(ping).iter().any(is_foreign)).cloned()
     }
 }
 
@@ -242,18 +278,20 @@ impl Refusal {
     }
 }
 
-/// Returns whether anything may answer at a host's old address.
-pub(crate) async fn probe<P: Probes>(probes: P, host: HostId, address: IpAddr) -> (HostId, bool) {
+/// Probes a host's old address.
+pub(crate) async fn probe<P: Probes>(probes: P, host: HostId, address: IpAddr) -> (HostId, Probed) {
     let endpoint = format!("tcp://{}", SocketAddr::new(address, SSH_PORT));
     let address = address.to_string();
     let outcomes = join(probes.ping(&address, PROBE_DEADLINE), probes.health(&endpoint, PROBE_DEADLINE)).await;
-    (host, !is_silence(&outcomes.into()))
-}
-
-/// Returns whether a probe has left and none was answered. One that cannot be sent shows nothing (rule 25).
-fn is_silence(outcomes: &[Outcome<bool>; 2]) -> bool {
-    let was_sent = outcomes.iter().any(|outcome| !matches!(outcome, Outcome::Refused(_)));
-    was_sent && !outcomes.contains(&Outcome::Observed(true))
+    let outcomes = <[_; 2]>::from(outcomes);
+    let probed = if outcomes.contains(&Outcome::Observed(true)) {
+        Probed::Answered
+    } else if outcomes.iter().all(|outcome| matches!(outcome, Outcome::Refused(_))) {
+        Probed::NotSent
+    } else {
+        Probed::Silent
+    };
+    (host, probed)
 }
 
 impl<E: Environment> Controller<E> {
@@ -263,6 +301,39 @@ impl<E: Environment> Controller<E> {
         let mut local = self.shared.local();
         local.watchlist.refused(&agent.host, now);
         local.identities.refuse(agent, now);
+    }
+
+    /// Records a TLS handshake that has failed over a certificate. Nothing in that certificate can be believed, so the
+    /// failure counts only for a silent host whose agent was last heard at this address.
+    pub fn note_failed_handshake(&self, from: IpAddr, words: &str) {
+        let from = from.to_canonical();
+        let now = self.shared.clock.now();
+        let silence_min = self.shared.replica.read(|state| state.settings().suspect_after);
+        let host = {
+            let local = self.shared.local();
+            let is_heard = |host: &HostId| {
+                let beat = local.view.hosts.get(host).and_then(|observed| observed.heartbeat);
+                beat.is_some_and(|beat| now - beat.at <= silence_min)
+            };
+            let there = local.addresses.iter().filter(|(_, address)| **address == from);
+            there.map(|(host, _)| host).find(|host| !is_heard(host)).cloned()
+        };
+        if let Some(host) = host {
+            self.note_refusal(RefusedAgent { host, address: Some(from), why: AgentRefusal::Handshake(words.into()) });
+        }
+    }
+
+    /// Returns what [`Self::remember_machines`] needs after a restart.
+    pub fn known_machines(&self) -> KnownMachines {
+        let local = self.shared.local();
+        KnownMachines { addresses: local.addresses.clone(), copies: local.identities.copies.clone() }
+    }
+
+    /// Takes what an earlier process of this controller knew. It comes before the first session.
+    pub fn remember_machines(&self, known: KnownMachines) {
+        let mut local = self.shared.local();
+        local.addresses = known.addresses;
+        local.identities.copies = known.copies;
     }
 
     /// Returns what the connections of agents have shown.
@@ -280,7 +351,8 @@ impl<E: Environment> Controller<E> {
                     });
                 }
             }
-            let foreign = |host: &Host| Some((host.id.clone(), identities.foreign_ping(host)?));
+            let look_up = |name: &str| self.shared.probes.last_addresses(name);
+            let foreign = |host: &Host| Some((host.id.clone(), identities.foreign_ping(host, look_up)?));
             facts.foreign_pings = state.hosts().filter_map(foreign).collect();
             facts
         })
@@ -289,98 +361,5 @@ impl<E: Environment> Controller<E> {
     /// Returns for how long this controller has been listening since its start or its last pause.
     pub fn listening_for(&self) -> Millis {
         self.shared.clock.now() - self.shared.local().listening_since
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use quorumfence_machine::{Actor, Change, Evidence, Verdict, Vote};
-
-    use super::*;
-    use crate::sample::{Log, ME, boot, host, report};
-
-    const OLD: [u8; 4] = [192, 0, 2, 1];
-
-    struct Site {
-        log: Log,
-        view: View,
-        identities: Identities,
-    }
-
-    impl Site {
-        /// The host has booted with the id 1, and was last heard at 100 s.
-        fn new() -> Self {
-            let mut view = View::default();
-            view.heard(&host("a"), boot(1), Millis(100_000), Millis(1000));
-            let mut log = Log::of(&["a"]);
-            log.report("a", report(1, Vec::new()));
-            log.vote(vec![Vote {
-                host: host("a"),
-                verdict: Verdict::Alive { boot: boot(1) },
-                evidence: Evidence::default(),
-            }]);
-            log.apply(Actor::Controller(ME), Change::HostAdmit { host: host("a"), boot: boot(1) }).unwrap();
-            Self { log, view, identities: Identities::default() }
-        }
-
-        fn counts(&mut self, number: u8, claimant: &Claimant, now: u64) -> bool {
-            let host = self.log.state.host(&host("a")).unwrap();
-            let claim = Claim { host, boot: boot(number), claimant, known_address: Some(OLD.into()) };
-            self.identities.judge(&self.log.state, &self.view, &claim, Millis(now)).is_none()
-        }
-
-        fn probe(&mut self, has_answered: bool, now: u64) {
-            assert_eq!(self.identities.due_probes(Millis(now)), [(host("a"), OLD.into())]);
-            self.identities.probed(&(host("a"), has_answered), Millis(now));
-        }
-    }
-
-    fn at(address: [u8; 4]) -> Claimant {
-        Claimant { address: Some(address.into()), ..Claimant::default() }
-    }
-
-    #[test]
-    fn a_new_boot_counts_once_the_boot_before_is_silent_on_the_network_and_on_its_storage() {
-        let mut site = Site::new();
-        assert!(site.counts(1, &at(OLD), 100_100));
-        assert!(!site.counts(2, &at(OLD), 100_100));
-        assert!(site.counts(2, &at(OLD), 103_001));
-        site.view.hosts.get_mut(&host("a")).unwrap().storage.wrote = Some(Millis(120_000));
-        assert!(!site.counts(2, &at(OLD), 125_000));
-        assert!(site.counts(2, &at(OLD), 131_000));
-    }
-
-    #[test]
-    fn at_another_address_it_counts_once_the_old_one_has_stopped_answering() {
-        let mut site = Site::new();
-        let copy = at([192, 0, 2, 9]);
-        for (has_answered, now) in
-            [(true, 110_000), (false, 111_000), (true, 112_000), (false, 113_000), (false, 114_000)]
-        {
-            assert!(!site.counts(2, &copy, now));
-            site.probe(has_answered, now);
-        }
-        assert!(site.counts(2, &copy, 115_000));
-
-        let has_both = Claimant { own_addresses: [OLD.into()].into(), ..copy };
-        assert!(Site::new().counts(2, &has_both, 110_000));
-    }
-
-    #[test]
-    fn a_boot_that_ran_beside_the_host_does_not_take_its_place_when_the_host_dies() {
-        let mut site = Site::new();
-        assert!(!site.counts(2, &at(OLD), 100_100));
-        site.view.heard(&host("a"), boot(1), Millis(110_000), Millis(1000));
-        assert!(!site.counts(2, &at(OLD), 500_000));
-        assert!(site.counts(3, &at(OLD), 500_000));
-    }
-
-    #[test]
-    fn probes_that_cannot_be_sent_are_no_silence() {
-        let unsent = || Outcome::Refused(quorumfence_machine::Refusal::Unsupported);
-        let lost = || Outcome::Unknown(quorumfence_machine::Doubt::Timeout);
-        assert!(!is_silence(&[unsent(), unsent()]));
-        assert!(!is_silence(&[lost(), Outcome::Observed(true)]));
-        assert!(is_silence(&[unsent(), lost()]));
     }
 }

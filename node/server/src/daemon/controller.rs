@@ -6,6 +6,8 @@ pub mod embedded;
 mod error;
 mod last_heard;
 mod listeners;
+mod machines;
+mod notes;
 mod ports;
 mod validate;
 
@@ -215,6 +217,7 @@ pub async fn start_with<E: DaemonEnvironment>(
     }
     let (closing, closed) = watch::channel(false);
     let certificates = spawn_certificate_tasks(&node, &directory, transport);
+    machines::restore(&node.controller, &config.data_dir);
     let server = acceptor::serve(&node, listener, closed).await?;
     let http = http_ports.serve(&node, nova);
     let tasks = start_tasks(&node, config, observer, kdump);
@@ -241,6 +244,7 @@ fn start_tasks<E: DaemonEnvironment>(
     let mut tasks = JoinSet::new();
     tasks.spawn(crate::notify::run(Arc::clone(node)));
     tasks.spawn(copies::follow(node.controller.replica().clone()));
+    tasks.spawn(machines::follow(node.controller.clone(), config.data_dir.clone()));
     tasks.spawn(last_heard::follow(Arc::clone(node), config.data_dir.join("last-heard.json")));
     tasks.spawn(crate::service::tolerance::follow(Arc::clone(node)));
     tasks.spawn(crate::service::protection::follow(Arc::clone(node)));

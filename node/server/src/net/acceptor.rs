@@ -49,7 +49,11 @@ pub(crate) async fn serve<E: Environment>(
     let incoming = {
         let _inside = isolated.runtime().enter();
         let listener = listener.into_std().and_then(TcpListener::from_std).map_err(Error::Thread)?;
-        Handshakes::with(limiter.incoming(listener), &node.identity, Arc::clone(&node.revocations))?
+        let controller = node.controller.clone();
+        let on_refusal = Box::new(move |connection: &LimitedStream, words: &str| {
+            controller.note_failed_handshake(connection.peer_address().ip(), words);
+        });
+        Handshakes::with(limiter.incoming(listener), &node.identity, Arc::clone(&node.revocations), on_refusal)?
     };
     let (for_grpc, calls) = mpsc::channel(WAITING_MAX);
     let mut tasks = JoinSet::new();

@@ -381,6 +381,10 @@ impl LimitedStream {
         &self.stream
     }
 
+    pub(crate) fn peer_address(&self) -> SocketAddr {
+        self.from
+    }
+
     fn check_open(&self, cx: &Context<'_>) -> io::Result<()> {
         self.close.waker.register(cx.waker());
         if self.close.is_triggered.load(Ordering::SeqCst) {

@@ -32,6 +32,9 @@ pub(crate) const WAITING_MAX: usize = 512;
 /// Backoff after a failed accept, usually for lack of file descriptors, which tends to persist.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
+/// Takes a connection whose handshake has failed over a certificate, and the cause in words.
+pub(crate) type OnRefusal<C> = Box<dyn Fn(&C, &str) + Send + Sync>;
+
 /// Stream of established TLS connections. Dropping it drops the listener.
 #[derive(Debug)]
 pub(crate) struct Handshakes<C> {
@@ -45,13 +48,15 @@ impl<C: AsyncRead + AsyncWrite + Unpin + Send + 'static> Handshakes<C> {
         incoming: S,
         identity: &CurrentIdentity,
         revocations: Arc<RevocationCache>,
+        on_refusal: OnRefusal<C>,
     ) -> Result<Self, Error>
     where
         S: Stream<Item = io::Result<C>> + Send + 'static,
     {
         let (established, done) = mpsc::channel(WAITING_MAX);
         let mut task = JoinSet::new();
-        task.spawn(accept_loop(incoming, CurrentConfig::of(identity)?, ConnectionSink { revocations, established }));
+        let sink = Arc::new(ConnectionSink { revocations, established, on_refusal });
+        task.spawn(accept_loop(incoming, CurrentConfig::of(identity)?, sink));
         Ok(Self { done, _task: task })
     }
 }
@@ -89,13 +94,14 @@ impl CurrentConfig {
     }
 }
 
-/// Receives the connections whose handshake succeeded.
+/// Receives the connections whose handshake is over.
 struct ConnectionSink<C> {
     revocations: Arc<RevocationCache>,
     established: mpsc::Sender<RevocableStream<C>>,
+    on_refusal: OnRefusal<C>,
 }
 
-async fn accept_loop<S, C>(incoming: S, mut config: CurrentConfig, sink: ConnectionSink<C>)
+async fn accept_loop<S, C>(incoming: S, mut config: CurrentConfig, sink: Arc<ConnectionSink<C>>)
 where
     S: Stream<Item = io::Result<C>>,
     C: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -111,9 +117,8 @@ where
             }
             connection = incoming.next() => match connection {
                 Some(Ok(connection)) => {
-                    let (revocations, established) = (Arc::clone(&sink.revocations), sink.established.clone());
                     let (acceptor, own) = (config.acceptor(), config.identity.clone());
-                    handshakes.spawn(handshake(connection, acceptor, own, ConnectionSink { revocations, established }));
+                    handshakes.spawn(handshake(connection, acceptor, own, Arc::clone(&sink)));
                 }
                 Some(Err(error)) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -129,17 +134,46 @@ async fn handshake<C>(
     connection: C,
     acceptor: TlsAcceptor,
     own: watch::Receiver<Arc<Identity>>,
-    sink: ConnectionSink<C>,
+    sink: Arc<ConnectionSink<C>>,
 ) where
     C: AsyncRead + AsyncWrite + Unpin,
 {
-    match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
+    match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection).into_fallible()).await {
         Ok(Ok(stream)) => {
             if sink.established.send(RevocableStream::new(stream, &sink.revocations, own)).await.is_err() {
                 tracing::debug!("a connection came while the port was being closed");
             }
         }
-        Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake failed"),
+        Ok(Err((error, connection))) => {
+            tracing::debug!(%error, "a TLS handshake failed");
+            if let Some(words) = certificate_trouble(&error) {
+                (sink.on_refusal)(&connection, words);
+            }
+        }
         Err(_) => tracing::debug!("a TLS handshake took too long"),
+    }
+}
+
+/// Says which side has refused the other's certificate; `None` if a handshake has failed for another reason.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most errors are not about certificates")]
+fn certificate_trouble(error: &io::Error) -> Option<&'static str> {
+    use rustls::AlertDescription::{BadCertificate, CertificateExpired, DecryptError, UnknownCA};
+    use rustls::CertificateError::{Expired, ExpiredContext};
+
+    let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+    if let rustls::Error::InvalidCertificate(cause) = error {
+        let has_expired = matches!(cause, Expired | ExpiredContext { .. });
+        return Some(if has_expired {
+            "its certificate expired too long ago to be renewed"
+        } else {
+            "its certificate is not signed by the cluster's present CA"
+        });
+    }
+    match error {
+        rustls::Error::AlertReceived(CertificateExpired) => Some("it takes the controllers' certificates for expired"),
+        rustls::Error::AlertReceived(UnknownCA | BadCertificate | DecryptError) => {
+            Some("it does not trust the cluster's present CA")
+        }
+        _ => None,
     }
 }

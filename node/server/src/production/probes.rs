@@ -245,6 +245,10 @@ async fn connect(target: SocketAddr, until: Instant) -> Result<Option<TcpStream>
 pub struct NetworkProbes;
 
 impl Probes for NetworkProbes {
+    fn last_addresses(&self, name: &str) -> Vec<IpAddr> {
+        NAMES.last_known(name).into_iter().flatten().map(|address| address.ip()).collect()
+    }
+
     async fn ping(&self, address: &str, deadline: Duration) -> Outcome<bool> {
         outcome(address, async { Probe::ping(address)?.send(deadline).await }.await)
     }

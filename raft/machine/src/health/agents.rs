@@ -45,6 +45,8 @@ pub enum AgentRefusal {
     UnknownHost,
     /// Its certificate is refused, in these words.
     Certificate(String),
+    /// TLS handshakes from its last address fail over its certificate or the controller's, in these words.
+    Handshake(String),
 }
 
 pub(super) fn check(state: &State, facts: &ConnectionFacts, findings: &mut Findings) {
@@ -110,6 +112,10 @@ fn refused(state: &State, agent: &RefusedAgent) -> Finding {
                 .meaning("After a restore, it may be running guests that the cluster takes for down.")
                 .detail(&steps)
         }
+        AgentRefusal::Handshake(words) => finding(format!("the agent of {host} {there} cannot connect: {words}")).advise(
+            "Check that host's clock. If it is right, give the agent a new certificate with 'quorumfence agent join --again'.",
+            [],
+        ),
         AgentRefusal::Certificate(words) => finding(format!("the agent of {host} {there} is refused: {words}"))
             .advise("Give it a new certificate with 'quorumfence agent join --again', or stop it.", [])
             // The agent of a host that was removed may well run on.

@@ -4,28 +4,23 @@
 //! guests would begin when the quorum is back. It dates incidents only: no fence depends on it.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::input;
 use quorumfence_machine::{Actor, BootId, Change, HostId, State, Version, WallMillis};
 use quorumfence_node_core::environment::Environment;
-use quorumfence_node_pki::file::{self, Readers};
 use quorumfence_raft::Clock;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::notes;
 use crate::service::Node;
 
 /// A downtime can be counted too long by this much.
 const SAVE_INTERVAL: Duration = Duration::from_secs(15);
 /// An incident is dated before it is announced.
 const DATING_INTERVAL: Duration = Duration::from_millis(500);
-/// Room for some hundred thousand hosts.
-const FILE_BYTES_MAX: u64 = 32 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Heard {
@@ -38,7 +33,10 @@ type HeardHosts = BTreeMap<HostId, Heard>;
 /// Keeps `file` current, and dates incidents by what an earlier process has left there.
 pub(super) async fn follow<E: Environment>(node: Arc<Node<E>>, file: PathBuf) {
     // The heartbeats of boots that this process has not heard, and whose end the log does not have yet.
-    let mut earlier = load(&file);
+    let mut earlier: HeardHosts = notes::load(&file).unwrap_or_else(|error| {
+        tracing::warn!(?file, %error, "cannot read when hosts were last heard; an outage may be counted too short");
+        HeardHosts::new()
+    });
     let mut saved = earlier.clone();
     let mut waited = Duration::ZERO;
     loop {
@@ -59,7 +57,9 @@ pub(super) async fn follow<E: Environment>(node: Arc<Node<E>>, file: PathBuf) {
         heard.extend(earlier.clone());
         if waited >= SAVE_INTERVAL && heard != saved {
             waited = Duration::ZERO;
-            save(file.clone(), heard.clone()).await;
+            if let Err(error) = notes::save(file.clone(), heard.clone()).await {
+                tracing::warn!(%error, "cannot save when hosts were last heard");
+            }
             saved = heard;
         }
     }
@@ -90,24 +90,4 @@ fn better_dates(state: &State, earlier: &mut HeardHosts) -> Vec<(u64, WallMillis
         }
     });
     dates
-}
-
-fn load(file: &Path) -> HeardHosts {
-    match input::file_bytes(file, FILE_BYTES_MAX).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-        Ok(heard) => heard,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => HeardHosts::new(),
-        Err(error) => {
-            tracing::warn!(?file, %error, "cannot read when hosts were last heard; an outage may be counted too short");
-            HeardHosts::new()
-        }
-    }
-}
-
-async fn save(file: PathBuf, heard: HeardHosts) {
-    let write = move || -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        Ok(file::replace(&file, &serde_json::to_vec(&heard)?, Readers::Owner)?)
-    };
-    if let Ok(Err(error)) = spawn_blocking(write).await {
-        tracing::warn!(%error, "cannot save when hosts were last heard");
-    }
 }

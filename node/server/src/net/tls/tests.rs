@@ -72,7 +72,7 @@ async fn serve(identity: &Identity) -> Running {
 async fn serve_as(identity: &CurrentIdentity) -> Running {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");
-    let incoming = Handshakes::with(TcpListenerStream::new(listener), identity, Arc::default());
+    let incoming = Handshakes::with(TcpListenerStream::new(listener), identity, Arc::default(), Box::new(|_, _| {}));
     let incoming = incoming.expect("a usable identity");
     let router = Server::builder().add_service(WhoAmI);
     let mut tasks = JoinSet::new();
