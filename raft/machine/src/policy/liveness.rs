@@ -285,11 +285,21 @@ pub fn changed_votes(state: &State, controller: ControllerId, votes: Vec<Vote>) 
             let Some(verdict) = merge_with_committed(state, host, committed.verdict, &vote) else { continue };
             vote.verdict = verdict;
         }
-        if vote.evidence.announcement.is_some() || needs_vote(state, controller, host, vote.verdict) {
+        let has_news = vote.evidence.announcement.is_some() || has_begun_to_read_off(state, controller, host, &vote);
+        if has_news || needs_vote(state, controller, host, vote.verdict) {
             changed.push(vote);
         }
     }
     changed
+}
+
+/// Returns whether a host that answers probes now reads Off. If it is fenced later, that dates its guests' downtime.
+fn has_begun_to_read_off(state: &State, controller: ControllerId, host: &Host, vote: &Vote) -> bool {
+    let reads_off = |evidence: &Evidence| evidence.power == Some(Power::Off);
+    state.keeps_desired_states()
+        && vote.verdict == Verdict::CannotTell(Uncertainty::AgentSilent)
+        && reads_off(&vote.evidence)
+        && host.votes.get(&controller).is_some_and(|committed| !reads_off(&committed.evidence))
 }
 
 /// Returns the verdict to cast, or `None` to keep the committed one.

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use super::indexed::Grouped;
 use super::{Host, Instance, Proof, State, vote};
-use crate::command::{AgentReport, Verdict};
+use crate::command::{AgentReport, Uncertainty, Verdict};
 use crate::event::{Event, EventRecord};
 use crate::guest::{GuestAction, GuestEvent};
 use crate::id::{HostId, InstanceId};
@@ -174,7 +174,7 @@ fn open_for_host(state: &mut State, record: &EventRecord, now: WallMillis) {
     }
 
     let silence = silence_of(state, host);
-    if host.votes.values().any(|vote| vote.verdict == Verdict::PoweredOff) {
+    if host.votes.values().any(|vote| vote.verdict == Verdict::PoweredOff) || reads_off_but_answers(state, host) {
         cause = IncidentCause::PowerLoss;
     } else if host.to_be_fenced_for(PartialFailure::Storage).is_some() {
         cause = IncidentCause::LostStorage;
@@ -199,17 +199,26 @@ fn stalled_for(state: &State, name: &HostId) -> Option<Millis> {
 
 /// Returns the time since any of the voters that miss a host last heard it.
 fn silence_of(state: &State, host: &Host) -> Option<Millis> {
+    let has_been_off = reads_off_but_answers(state, host);
     let mut silences = Vec::new();
     for cast in host.votes.values() {
         // An old vote may be that of a controller which has died.
         if let Some(age) = cast.evidence.heartbeat_age
             && !matches!(cast.verdict, Verdict::Alive { .. })
-            && vote::is_fresh(state, cast)
+            && (has_been_off || vote::is_fresh(state, cast))
         {
             silences.push(age + state.clock().since(cast.clock));
         }
     }
     silences.into_iter().min()
+}
+
+/// Returns whether a majority reads a silent host Off, while something answers its probes. Such votes are not renewed.
+fn reads_off_but_answers(state: &State, host: &Host) -> bool {
+    let votes = vote::count_votes(state, host, |vote| {
+        vote.verdict == Verdict::CannotTell(Uncertainty::AgentSilent) && vote.evidence.power == Some(Power::Off)
+    });
+    state.keeps_desired_states() && state.cluster().is_some_and(|cluster| votes >= cluster.majority())
 }
 
 /// Returns the cause if an event says that a guest has failed.

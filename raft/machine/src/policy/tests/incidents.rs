@@ -3,12 +3,12 @@
 use super::fleet::{FIRST, Fleet, machine, vm};
 use crate::added::Added;
 use crate::agent::StartVerdict;
-use crate::command::{Change, Evidence, Verdict, Vote};
+use crate::command::{Change, Evidence, Uncertainty, Verdict, Vote};
 use crate::guest::{GuestAction, GuestDetails};
 use crate::id::ControllerId;
 use crate::incident::{GuestOutcome, INCIDENTS_MAX, Incident, IncidentCause};
 use crate::lifecycle::HostStep;
-use crate::outcome::InstanceState;
+use crate::outcome::{InstanceState, Power};
 use crate::state::tests_rig::{Rig, boot, host, instance};
 use crate::state::{Instance, Record, State};
 use crate::time::{Millis, WallMillis};
@@ -68,6 +68,28 @@ fn an_incident_counts_from_the_last_heartbeat_and_lasts_while_an_unprotected_gue
     fleet.rig.ok(request(GuestAction::Shutdown));
     assert_eq!(last(&fleet.rig).ended, Some(WallMillis(fleet.rig.clock)));
     assert_eq!((fleet.row(MAIL).state, fleet.rig.state.incidents().len()), (InstanceState::Stopped, 1));
+}
+
+#[test]
+fn a_fence_by_order_counts_from_the_last_heartbeat_only_if_the_host_has_read_off() {
+    for (power, expected) in [(Power::Off, (IncidentCause::PowerLoss, 80_000)), (Power::On, (IncidentCause::Order, 0))]
+    {
+        let mut rig = Rig::green().upgraded();
+        rig.clock += 100_000;
+        for voter in 1..=3 {
+            let evidence = Evidence { heartbeat_age: Some(Millis(5000)), power: Some(power), ..Evidence::default() };
+            let votes = vec![Vote { host: host(1), verdict: Verdict::CannotTell(Uncertainty::AgentSilent), evidence }];
+            rig.ok(Change::Votes { controller: ControllerId(voter), votes });
+        }
+        rig.clock += 75_000;
+        let step = HostStep::Fence { reason: "it is off".into(), boot: None, force: false };
+        rig.ok(Change::Host { host: host(1), step });
+        rig.ok(Change::FenceDecide {
+            host: host(1),
+            lost_at: rig.state.lost_at(rig.state.host(&host(1)).unwrap()).unwrap(),
+        });
+        assert_eq!((last(&rig).cause, rig.clock - last(&rig).began.0), expected);
+    }
 }
 
 #[test]
