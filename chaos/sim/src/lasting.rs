@@ -1,5 +1,5 @@
-//! Scripts whose faults stay: a mount or a bridge that never returns, a full disk, a host that never boots, and a
-//! controller that keeps pausing.
+//! Scripts whose faults stay: a mount or a bridge that never returns, a full disk, a host that never boots, a copy
+//! of a host, and a controller that keeps pausing.
 //!
 //! Other runs heal everything before they judge progress, so they never see a guest that waits for a repair. A script
 //! from here keeps a quorum, heals nothing, and ends with `status --check`, by which L6 is judged.
@@ -139,6 +139,11 @@ impl Writer<'_> {
 
     fn simulated_episodes(&mut self) {
         self.after(0, "operator segment stop-grace 60s");
+        let copied = self.rng.percent(25).then(|| self.host());
+        if let Some(host) = &copied {
+            self.after(1, &format!("host {host} copy-boots"));
+            self.now = self.now + Millis(20_000);
+        }
         for _ in 0..self.rng.between(1, 3) {
             match self.rng.below(9) {
                 0..=2 => self.boot_with_a_defect(),
@@ -155,6 +160,10 @@ impl Writer<'_> {
             self.now = self.now + self.rng.time(Millis(40_000), Millis(150_000));
         }
         if self.rng.percent(35) {
+            // After a cold start, a refused agent with a host's name prevents that host's fence (rule 79).
+            if let Some(host) = copied {
+                self.after(0, &format!("host {host} copy-stops"));
+            }
             self.lose_a_host_for_good();
         }
     }

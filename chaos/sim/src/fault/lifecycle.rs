@@ -99,6 +99,10 @@ pub enum HostAction {
     SoftReboot,
     /// Its libvirt restarts, and forgets why guests have ended.
     RestartLibvirt,
+    /// A copy of its system disk boots on another machine, at another address.
+    CopyBoots,
+    /// Somebody stops the agent of that copy.
+    CopyStops,
 }
 
 impl HostAction {
@@ -149,6 +153,8 @@ impl HostAction {
             ["repaired"] => Some(Self::Repaired),
             ["soft-reboot"] => Some(Self::SoftReboot),
             ["restart-libvirt"] => Some(Self::RestartLibvirt),
+            ["copy-boots"] => Some(Self::CopyBoots),
+            ["copy-stops"] => Some(Self::CopyStops),
             _ => None,
         }
     }
@@ -202,6 +208,8 @@ impl fmt::Display for HostAction {
             Self::Repaired => f.write_str("repaired"),
             Self::SoftReboot => f.write_str("soft-reboot"),
             Self::RestartLibvirt => f.write_str("restart-libvirt"),
+            Self::CopyBoots => f.write_str("copy-boots"),
+            Self::CopyStops => f.write_str("copy-stops"),
         }
     }
 }

@@ -5,6 +5,7 @@
 mod around;
 pub mod asides;
 mod controllers;
+mod copies;
 mod defects;
 pub mod disk;
 mod durable_stores;
@@ -94,6 +95,8 @@ pub struct Sim {
     check_faults: faulty_checks::CheckFaults,
     nodes: BTreeMap<ControllerId, ControllerNode>,
     hosts: BTreeMap<HostId, HostNode>,
+    /// Second machines with the names of hosts.
+    copies: BTreeMap<HostId, HostNode>,
     /// The number of the host that a controller runs on; most have a machine of their own.
     below: BTreeMap<ControllerId, u8>,
     /// Memory for instances of each host that a seed adds.
@@ -194,6 +197,7 @@ impl Sim {
             storage_ping: false,
             upgraded: false,
             pending: lifecycle::Pending::default(),
+            copies: BTreeMap::new(),
             guests: Guests::Transient,
             monitors: false,
             versions: false,

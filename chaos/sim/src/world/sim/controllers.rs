@@ -37,6 +37,8 @@ pub(super) struct ControllerNode {
     wall_offset_ms: i64,
     /// Its disk was made by a process of it: from then on an empty one is an error.
     opened: Arc<AtomicBool>,
+    /// What its last process knew about the machines of hosts.
+    pub(super) machines: controller::KnownMachines,
 }
 
 impl Sim {
@@ -143,6 +145,7 @@ impl Sim {
             rate,
             wall_offset_ms: 0,
             opened: Arc::default(),
+            machines: controller::KnownMachines::default(),
         });
         if !controller_node.node.is_dead() {
             return;
@@ -165,6 +168,7 @@ impl Sim {
         let boot = boot.flatten();
         let nova = self.nova.clone();
         let process = Process { id, node: Arc::clone(&node), disk: disk.clone(), network, record, opened, boot, nova };
+        let machines = controller_node.machines.clone();
         let dying = process.clone();
         let setup = quorumfence_raft::Setup {
             identity: Identity { cluster: ClusterId([7; 16]).to_string(), node: id.0 },
@@ -177,7 +181,7 @@ impl Sim {
             fatal: Fatal::new(move |error| dying.end(&error.to_string())),
             apply_observer: Some(process.record.clerk(id, disk)),
         };
-        in_the_world(async move { process.run(setup, clock).await });
+        in_the_world(async move { process.run(setup, clock, machines).await });
     }
 
     /// Changes how a controller's disk behaves.
@@ -212,7 +216,12 @@ struct Process {
 }
 
 impl Process {
-    async fn run(self, setup: quorumfence_raft::Setup<SimEnvironment>, clock: SimClock) {
+    async fn run(
+        self,
+        setup: quorumfence_raft::Setup<SimEnvironment>,
+        clock: SimClock,
+        machines: controller::KnownMachines,
+    ) {
         let Ok(opened) = self.node.spawn(Replica::<SimEnvironment>::open(setup)).await else { return };
         let replica = match opened {
             Ok(replica) => replica,
@@ -228,6 +237,7 @@ impl Process {
         if self.node.is_dead() {
             return;
         }
+        controller.remember_machines(machines);
         self.record.see(Seen::Running { controller: self.id, applied });
         let station = Station { node: Arc::clone(&self.node), replica: replica.clone(), controller: Some(controller) };
         self.network.install(self.id, station);

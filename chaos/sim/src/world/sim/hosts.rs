@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 
 use super::controllers::address;
 use super::environment::{SimClock, SimEnvironment};
-use super::network::{STORAGE, SimLink};
+use super::network::{STORAGE, SimLink, host_address};
 use super::nova::Nova;
 use super::record::Record;
 use super::runtime::{Node, Rate, in_the_world, mix};
@@ -60,6 +60,21 @@ pub(super) struct HostNode {
     pings: Vec<String>,
     /// Asks the agent to announce a stop and to end.
     pub(super) stop: Option<oneshot::Sender<StopKind>>,
+}
+
+impl HostNode {
+    /// Returns a process on another machine that has booted from a copy of this host's system disk.
+    pub(super) fn copy_of(original: &Self, seed: u64) -> Self {
+        let known = original.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        Self {
+            node: Node::new(mix(seed)),
+            known: Arc::new(Mutex::new(known)),
+            refused: Arc::default(),
+            pings: Vec::new(),
+            stop: None,
+            ..*original
+        }
+    }
 }
 
 impl Sim {
@@ -174,6 +189,7 @@ impl Sim {
     /// Lets agents follow their hosts: none without power, and a new one in each boot.
     pub(super) fn tend(&mut self) {
         self.tend_members();
+        self.save_known_machines();
         self.tend_moves();
         self.tend_servers();
         self.tend_lifecycle();
@@ -276,26 +292,21 @@ impl Sim {
         }
     }
 
-    fn start_agent(&mut self, host: &HostId, boot: BootId, after: Duration) {
+    pub(super) fn agent_setup(
+        &self,
+        host_node: &HostNode,
+        link: SimLink,
+        boot: BootId,
+    ) -> agent::Setup<SimEnvironment> {
         let nodes = self.nodes.keys().map(|id| Peer { id: *id, address: address(*id) }).collect();
-        let (hypervisor, monitors) = (self.laboratory().hypervisor(host), self.monitors_of(host));
-        let link = SimLink { network: Arc::clone(&self.network), host: host.clone() };
-        let Some(host_node) = self.hosts.get_mut(host) else { return };
-        host_node.node.kill();
-        host_node.starts += 1;
-        host_node.boot = Some(boot);
-        let number = u64::from(host_node.number);
+        let (hypervisor, monitors) = (self.laboratory().hypervisor(&link.host), self.monitors_of(&link.host));
         let (known, refused) = (Arc::clone(&host_node.known), Arc::clone(&host_node.refused));
         let refusals = refused.lock().unwrap_or_else(PoisonError::into_inner).get(&boot).cloned().unwrap_or_default();
         let remembered = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let controllers = remembered.unwrap_or(Controllers { at: LogIndex(0), peers: nodes });
-        let rate = self.host_rates.get(&host_node.number).copied().unwrap_or(Rate::TRUE);
-        let node = Node::with_rate(mix(self.seed ^ (number << 48) ^ (host_node.starts << 56)), rate);
-        add(&mut self.stood, host_node.node.stood());
-        host_node.node = Arc::clone(&node);
-        let setup = agent::Setup {
+        agent::Setup {
             bmc_address: Box::new(|| None),
-            host: host.clone(),
+            host: link.name.clone(),
             boot,
             system_uuid: Some(SystemUuid([host_node.number; 16])),
             memory_mib: host_node.memory_mib,
@@ -303,7 +314,11 @@ impl Sim {
             controllers,
             hypervisor,
             link,
-            clock: SimClock { opened: self.opened, offset: Millis(number * 7_000), node: Arc::clone(&node) },
+            clock: SimClock {
+                opened: self.opened,
+                offset: Millis(u64::from(host_node.number) * 7_000),
+                node: Arc::clone(&host_node.node),
+            },
             refusals,
             save_refusals: Box::new(move |refusals| {
                 let mut refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
@@ -315,9 +330,24 @@ impl Sim {
             }),
             laboratory: false,
             monitors,
-        };
+        }
+    }
+
+    fn start_agent(&mut self, host: &HostId, boot: BootId, after: Duration) {
+        let Some(host_node) = self.hosts.get_mut(host) else { return };
+        host_node.node.kill();
+        host_node.starts += 1;
+        host_node.boot = Some(boot);
+        let rate = self.host_rates.get(&host_node.number).copied().unwrap_or(Rate::TRUE);
+        let seed = self.seed ^ (u64::from(host_node.number) << 48) ^ (host_node.starts << 56);
+        let node = Node::with_rate(mix(seed), rate);
+        add(&mut self.stood, host_node.node.stood());
+        host_node.node = Arc::clone(&node);
         let (stop, stopped) = oneshot::channel();
         host_node.stop = Some(stop);
+        let address = host_address(host_node.number);
+        let link = SimLink { network: Arc::clone(&self.network), host: host.clone(), name: host.clone(), address };
+        let setup = self.agent_setup(&self.hosts[host], link, boot);
         let (starting, record) = (Arc::clone(&node), self.record.clone());
         node.spawn(async move {
             tokio::time::sleep(after).await;

@@ -117,6 +117,8 @@ impl Sim {
             HostAction::Repaired => self.laboratory().set_defect(host, None),
             HostAction::SoftReboot => self.begin_stop(host, StopKind::Host, AfterStop::SoftReboot),
             HostAction::RestartLibvirt => self.laboratory().restart_libvirt(host),
+            HostAction::CopyBoots => self.start_copy(host),
+            HostAction::CopyStops => self.stop_copy(host),
         }
     }
 

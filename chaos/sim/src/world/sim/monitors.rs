@@ -1,6 +1,5 @@
 //! Monitors in the simulation: what agents watch, and the faults that go past the laboratory.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorumfence_drivers::lab::{GuestMode, SERVICE, ServiceMode};
@@ -46,9 +45,8 @@ impl Sim {
 
     pub(super) fn send_kdump(&self, host: &HostId) {
         let Some(number) = self.hosts.get(host).map(|host_node| host_node.number) else { return };
-        let address = IpAddr::from([192, 0, 2, number]);
+        let address = super::network::host_address(number);
         for controller in self.ids().into_iter().filter_map(|id| self.network.station(id)?.controller) {
-            controller.note_address(host, address);
             controller.note_dump(address);
         }
     }

@@ -26,7 +26,7 @@ use dice::Dice;
 pub use link::SimLink;
 pub use nova::SimNova;
 use openraft_rt::AsyncRuntime;
-pub(super) use probes::STORAGE;
+pub(super) use probes::{STORAGE, host_address};
 use quorumfence_drivers::lab::Laboratory;
 use quorumfence_machine::{ControllerId, HostId};
 use quorumfence_node_core::controller::Controller;

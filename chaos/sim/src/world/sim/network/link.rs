@@ -42,7 +42,11 @@ const HALF_OPEN: Duration = Duration::from_secs(3600);
 #[derive(Debug, Clone)]
 pub struct SimLink {
     pub(in crate::world::sim) network: Arc<SimNetwork>,
+    /// The machine.
     pub(in crate::world::sim) host: HostId,
+    /// The host that its certificate names. It is another one only for a copy.
+    pub(in crate::world::sim) name: HostId,
+    pub(in crate::world::sim) address: std::net::IpAddr,
 }
 
 impl Link for SimLink {
@@ -84,7 +88,7 @@ impl Link for SimLink {
             arrives: Arrives::PerhapsTwice,
         };
         let serve = || {
-            let (network, host) = (Arc::clone(&self.network), self.host.clone());
+            let (network, host) = (Arc::clone(&self.network), self.name.clone());
             async move {
                 let station = network.station(to)?;
                 let attended = station.controller?;
@@ -109,8 +113,9 @@ impl SimLink {
     ) {
         let has_unread = Arc::new(AtomicBool::new(false));
         let unread = Arc::clone(&has_unread);
-        let mut session =
-            controller.open_session(self.host.clone(), Backlog::new(move || unread.load(Ordering::SeqCst)));
+        let mut session = controller
+            .open_session(self.name.clone(), Backlog::new(move || unread.load(Ordering::SeqCst)))
+            .coming_from(Some(self.address));
         loop {
             let answer = tokio::select! {
                 biased;

@@ -10,6 +10,14 @@ use super::{Arrives, Errand, Place, SimNetwork};
 /// A host's management address is its name. Its storage address has this suffix.
 pub(in crate::world::sim) const STORAGE: &str = ".storage";
 
+/// The IP address of a host ends in its number.
+const NETWORK: &str = "192.0.2.";
+
+/// Returns the address from which the agent of host `number` connects.
+pub(in crate::world::sim) fn host_address(number: u8) -> std::net::IpAddr {
+    [192, 0, 2, number].into()
+}
+
 impl SimNetwork {
     /// Pings an address. A host's kernel answers once it has booted, whatever its agent does.
     pub(in crate::world::sim) async fn ping(
@@ -20,7 +28,10 @@ impl SimNetwork {
     ) -> Outcome<bool> {
         let to = match address.strip_suffix(STORAGE) {
             Some(name) => name.parse().map(Place::Storage),
-            None => address.parse().map(Place::Host),
+            None => match address.strip_prefix(NETWORK) {
+                Some(number) => format!("host{number}").parse().map(Place::Host),
+                None => address.parse().map(Place::Host),
+            },
         };
         let can_send = self.lock().unsendable.iter().all(|of| of.is_some_and(|id| id != from));
         let (Ok(to), true) = (to, can_send) else { return Outcome::Refused(Refusal::Unsupported) };
