@@ -74,10 +74,12 @@ impl Restarts for ByDesiredState {
 
     fn start_deferred(&self, state: &mut State, _: LogIndex, id: InstanceId) -> Option<Event> {
         state.edit_guest(id, |state, guest, owner, desired| {
-            // A guest that was moved here in this boot has been elsewhere since that start was deferred.
-            let has_come_since = owner.agent.as_ref().is_some_and(|facts| guest.token.0 > facts.boot_at)
-                && guest.tracking.ordered_elsewhere;
-            if !desired.should_run() && (has_come_since || state.is_duplicate(guest)) {
+            // The report of a deferred start can come late. Since then, an operator may have called off the guest's
+            // recovery, or the guest may have been elsewhere and come back.
+            let has_new_token = owner.agent.as_ref().is_some_and(|facts| guest.token.0 > facts.boot_at);
+            let is_overtaken =
+                has_new_token && (desired.intent == Intent::StopRequested || guest.tracking.ordered_elsewhere);
+            if !desired.should_run() && (is_overtaken || state.is_duplicate(guest)) {
                 return;
             }
             desired.set_to_run(state, Intent::Autostart);
