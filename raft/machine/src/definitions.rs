@@ -14,6 +14,11 @@ use serde::{Deserialize, Serialize};
 use crate::id::{HostId, InstanceId, SegmentId};
 use crate::token::Token;
 
+/// Why the host on which a guest ran last must not start it from the log's record. Its agent lifts this objection if it
+/// saw the guest run, because it then starts the host's own definition.
+pub(crate) const RAN_HERE_LAST: &str =
+    "it last ran on this host, on other disks than its record has; see the finding stale_record";
+
 /// What a segment lets its agents do with definitions and snapshot records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DefinitionOptions {
@@ -86,7 +91,7 @@ pub struct HostDefinitions {
 /// A guest that was ordered to start on another host than the one on which it ran.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Departure {
-    /// The first order that may have started it elsewhere.
+    /// The first order that may have started it elsewhere; zero if it has left by a migration or a move.
     pub order: Token,
     /// The disks in its record at that time.
     pub recorded: RecordedDisks,
@@ -99,7 +104,8 @@ pub struct Departure {
 pub struct RecordedDisks {
     /// As [`crate::GuestDetails::disks_digest`].
     pub digest: Option<u64>,
-    /// As [`crate::RecordFacts::persistent_digest`], if the guest had pending edits.
+    /// As [`crate::RecordFacts::persistent_digest`], if the guest had pending edits. It is also set if the host may
+    /// list an older definition.
     pub edited_digest: Option<u64>,
     /// The paths of the disks that it writes, by its live or its persistent definition.
     pub paths: BTreeSet<String>,

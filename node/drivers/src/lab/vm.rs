@@ -60,10 +60,14 @@ impl Hypervisor for LaboratoryHypervisor {
             return Outcome::Unknown(Doubt::Ambiguous);
         }
         let latency = self.laboratory.latency.start;
+        // An earlier attempt that is still under way cannot be called back.
+        let is_vetoed = order.plan.veto().is_some() && !self.laboratory.world().is_being_started(instance, &self.host);
         let (after, is_answered) = match self.mode() {
             None | Some(HypervisorMode::Hangs) => return self.silence(deadline).await,
             Some(HypervisorMode::Fails) if self.runs(instance) => return Outcome::Observed(InstanceState::Running),
-            Some(_) if self.defect().is_some() && !self.runs(instance) => return Outcome::Refused(Refusal::Hypervisor),
+            Some(_) if (is_vetoed || self.defect().is_some()) && !self.runs(instance) => {
+                return Outcome::Refused(Refusal::Hypervisor);
+            }
             // As libvirt says that a domain is being started already.
             Some(HypervisorMode::Fails) if self.laboratory.world().is_being_started(instance, &self.host) => {
                 return Outcome::Unknown(Doubt::Ambiguous);
@@ -234,6 +238,9 @@ impl GuestControl for LaboratoryHypervisor {
         match operation {
             // Simulated migrations have no post-copy phase.
             Operation::Ping | Operation::DestroyIncomplete => {}
+            Operation::Start { plan, .. } if plan.veto().is_some() && !world.runs_on(instance).contains(host) => {
+                return Outcome::Refused(Refusal::Hypervisor);
+            }
             Operation::Start { definition, plan } => {
                 let fails = matches!(mode, HypervisorMode::Fails | HypervisorMode::RefusesLate(_));
                 let Some(domain) = domain(instance, &definition).filter(|_| !fails) else {

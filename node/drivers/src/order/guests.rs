@@ -167,6 +167,14 @@ impl StartPlan {
         }
     }
 
+    /// Returns why the log forbids this start, unless the guest runs already.
+    pub(crate) fn veto(&self) -> Option<String> {
+        if self.conditions.is_cancelled {
+            return Some("an operator has stopped it".into());
+        }
+        self.conditions.conflict.clone()
+    }
+
     /// Returns the plan for a stopped guest that moves here. Unlike a recovery it loses nothing.
     pub fn of_offline_migration(record: &GuestRecord) -> Self {
         let mut plan = Self { persistent: true, ..Self::of(record) };

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::added::Added;
+use crate::definitions::RAN_HERE_LAST;
 use crate::fallback::FeederOrders;
 use crate::guest::{GuestDetails, GuestRequest, StateDigest, StateFileId, StateRestore};
 use crate::id::{BootId, HostId, InstanceId};
@@ -290,6 +291,7 @@ impl GuardTable {
         if ran_here_last {
             record.is_owner = true;
             *record.died_on_arrival = false;
+            record.conditions.conflict.take_if(|why| why == RAN_HERE_LAST);
             for restore in record.restores.iter_mut() {
                 restore.only_if_missing = true;
             }

@@ -1,6 +1,9 @@
 //! Operator actions after all faults are healed.
 
-use quorumfence_machine::{Change, Enrolment, Host, HostId, HostState, HostStep, Level, State, Trust};
+use quorumfence_drivers::lab::FactKind;
+use quorumfence_machine::{
+    Change, Enrolment, GuestAction, Host, HostId, HostState, HostStep, Level, RecoveryStage, State, Trust,
+};
 
 use super::Sim;
 use crate::fault::{Gear, Levels};
@@ -36,6 +39,7 @@ impl Sim {
         if self.usual.is_some() {
             self.trust_devices_again().await;
             self.order_cancelled_power_offs().await;
+            self.stop_guests_with_two_sets_of_disks().await;
         }
         if let Some(settings) = usual {
             drop(self.propose(Change::SettingsSet { settings }).await);
@@ -47,6 +51,35 @@ impl Sim {
         self.restore_policy().await;
         if !may_fence {
             drop(self.propose(Change::Arm { reason: "healed".into() }).await);
+        }
+    }
+
+    /// A guest that last ran on a host which never became its owner, on other disks than its record has, waits for a
+    /// person, who is advised to stop it (rule 77). The world must confirm where it ran, so a false alarm stays a failure.
+    async fn stop_guests_with_two_sets_of_disks(&self) {
+        let Some(leader) = self.leader() else { return };
+        let suspects = self.read(leader, |state| {
+            let mut suspects = Vec::new();
+            for former in state.hosts().filter_map(|host| state.definitions_on(&host.id)) {
+                let stale = former.departures.iter().filter(|(_, departure)| departure.other_disks().is_some());
+                for guest in stale.filter_map(|(id, _)| state.instance(id)).filter(|guest| guest.owner != former.host) {
+                    let is_stuck = match &guest.recovery {
+                        Some(recovery) => matches!(recovery.stage, RecoveryStage::Parked(_)),
+                        None => state.desired_state(&guest.id).is_some_and(|desired| desired.outage.is_some()),
+                    };
+                    suspects.extend(is_stuck.then(|| (guest.id, former.host.clone())));
+                }
+            }
+            suspects
+        });
+        for (instance, host) in suspects.unwrap_or_default() {
+            let facts = self.laboratory().facts_from(0);
+            let is_its_end =
+                |what: &FactKind| matches!(what, FactKind::Ended { instance: ended, .. } if *ended == instance);
+            let last_end = facts.into_iter().map(|fact| fact.what).rfind(is_its_end);
+            if last_end == Some(FactKind::Ended { instance, host }) && self.laboratory().runs_on(instance).is_empty() {
+                drop(self.propose(Change::InstanceRequest { instance, action: GuestAction::Shutdown }).await);
+            }
         }
     }
 

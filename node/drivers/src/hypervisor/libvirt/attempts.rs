@@ -135,11 +135,8 @@ impl Libvirt {
 
     /// Prepares the guest's storage, or returns why the guest is not to be started.
     async fn obstacle(&self, plan: &StartPlan, attempt: &mut Attempt) -> Option<String> {
-        if plan.conditions.is_cancelled {
-            return Some("an operator has stopped it".into());
-        }
-        if plan.conditions.conflict.is_some() {
-            return plan.conditions.conflict.clone();
+        if let Some(veto) = plan.veto() {
+            return Some(veto);
         }
         if attempt.refusal.is_some() || attempt.prepared.is_some_and(|at| at.elapsed() < FRESH) {
             return attempt.refusal.clone();

@@ -114,9 +114,10 @@ impl State {
 
     /// Returns why no host may start a guest now, because that would damage its disks or another guest's.
     pub(in crate::state) fn start_conflict(&self, guest: &Instance) -> Option<String> {
+        // An agent may lift the last of these, so that one must not hide another.
         self.why_order_is_stale(guest)
-            .or_else(|| self.newer_disks_elsewhere(guest))
             .or_else(|| self.disk_conflict(guest))
+            .or_else(|| self.newer_disks_elsewhere(guest))
     }
 
     /// Returns why a guest must not be started: another one writes one of its disks, or is about to.

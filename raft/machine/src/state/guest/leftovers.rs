@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | was not ordered to start elsewhere | The listing becomes its record. |
 //! | is being started elsewhere, for the first time | The same, and that start is refused unless it has taken effect. |
-//! | last ran on this host, which never became its owner | It is not started, and a finding calls a person. |
+//! | last ran on this host, which never became its owner | It starts only there, from that host's definition. A finding calls a person. |
 //! | may have run elsewhere | Both sets of disks may have writes. Nothing changes, and a finding calls a person. |
 //!
 //! Invariant: a recovery on stale disks is noticed as soon as the former host reports (rule 77 in deploy/docs/safety.md).
@@ -15,7 +15,9 @@
 use std::collections::BTreeMap;
 
 use crate::command::{AgentReport, InstanceReport, postdates};
-use crate::definitions::{Comparison, DefinitionReport, Departure, HostDefinitions, RecordedDisks, SnapshotRecords};
+use crate::definitions::{
+    Comparison, DefinitionReport, Departure, HostDefinitions, RAN_HERE_LAST, RecordedDisks, SnapshotRecords,
+};
 use crate::event::Event;
 use crate::guest::{GuestDetails, GuestEvent};
 use crate::id::{BootId, HostId, InstanceId};
@@ -24,7 +26,7 @@ use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::indexed::Grouped;
 use crate::state::{Assignment, Instance, State, findings};
-use crate::token::Token;
+use crate::token::{LogIndex, Token};
 use crate::version::Version;
 
 /// The code of the finding that calls the person.
@@ -53,6 +55,9 @@ impl Grouped<Group> for HostDefinitions {
 }
 
 impl Departure {
+    /// The order of a guest that has left by a migration or a move.
+    pub(in crate::state) const NO_ORDER: Token = Token(LogIndex(0));
+
     /// Returns the disks of the leftover, if they are not those of the record.
     pub fn other_disks(&self) -> Option<&RecordedDisks> {
         if let Comparison::Differs(disks) = &self.comparison { Some(disks) } else { None }
@@ -68,6 +73,13 @@ impl RecordedDisks {
             edited_digest: edited.map(|facts| facts.persistent_digest),
             paths: details.exclusive_disks.iter().chain(dormant).map(|disk| disk.path.clone()).collect(),
         }
+    }
+
+    /// Adds the disks of an older definition, which a listing may show instead.
+    fn or(mut self, older: &Self) -> Self {
+        self.edited_digest = self.edited_digest.or(older.edited_digest).or(older.digest);
+        self.paths.extend(older.paths.iter().cloned());
+        self
     }
 
     /// Returns whether a later listing of the same definition names other disks.
@@ -129,14 +141,21 @@ impl State {
 
     /// Returns why a guest must wait for a person: it last ran on a host that never became its owner, and had other disks
     /// there. A start from the record would write to the backing file below them.
+    ///
+    /// That host itself is told [`RAN_HERE_LAST`], and may start its own definition of the guest.
     pub(super) fn newer_disks_elsewhere(&self, guest: &Instance) -> Option<String> {
         let ran_there_last = |row: &&HostDefinitions| {
             let Some(departure) = row.departures.get(&guest.id) else { return false };
             row.host != guest.owner && departure.order > guest.token && !guest.was_seen_since(departure.order.0)
         };
-        let last_host = &self.definitions.group(&Group::Stale(guest.id)).find(ran_there_last)?.host;
+        let stale = self.definitions.group(&Group::Stale(guest.id)).filter(ran_there_last);
+        let last_host = &stale.max_by_key(|row| row.departures.get(&guest.id).map(|departure| departure.order))?.host;
         if self.acceptance(STALE_RECORD, &guest.id.to_string(), self.entry_wall()).is_some() {
             return None;
+        }
+        let is_persistent = guest.details.as_ref().is_some_and(|details| !details.transient);
+        if is_persistent && guest.assignment().is_some_and(|order| order.host == *last_host) {
+            return Some(RAN_HERE_LAST.into());
         }
         Some(format!("it last ran on {last_host}, on other disks than its record has; see the finding {STALE_RECORD}"))
     }
@@ -208,8 +227,11 @@ fn store_departure(state: &mut State, id: InstanceId, from: &HostId, departure: 
     let (owner, owned_since) = (guest.owner.clone(), guest.token);
     state.edit_definitions(from, |row| {
         let earlier = row.departures.entry(id).or_insert_with(|| departure.clone());
-        if earlier.comparison == Comparison::Same {
+        if earlier.comparison == Comparison::Same && *from == owner {
             *earlier = departure;
+        } else if earlier.comparison == Comparison::Same {
+            // If the guest has not come that far, this host still has the definition from its earlier stay.
+            *earlier = Departure { recorded: departure.recorded.or(&earlier.recorded), ..departure };
         } else if earlier.order < owned_since && *from == owner {
             // The guest has been back since. What was found about its earlier stay still needs a person.
             *earlier = Departure { comparison: earlier.comparison.clone(), ..departure };
@@ -222,6 +244,19 @@ pub(in crate::state) fn target_lost(state: &mut State, id: InstanceId, target: &
     if state.instance(&id).is_some_and(|guest| guest.owner != *target) {
         note_departure(state, id, target, Token(state.last_entry()));
     }
+}
+
+/// Notes which disks the definition has that a guest leaves on its owner, before it migrates or moves to `to`.
+///
+/// That host may become the target of a recovery and die before it starts the guest. Its old disks are no news then.
+pub(in crate::state) fn note_move(state: &mut State, id: InstanceId, to: &HostId) {
+    let Some(guest) = state.instance(&id).filter(|guest| state.guards_disks() && guest.owner != *to) else { return };
+    let has_disks = |details: &&GuestDetails| details.disks_digest.is_some() && !details.transient;
+    let Some(recorded) = guest.details.as_deref().filter(has_disks).map(RecordedDisks::of) else { return };
+    let departure = Departure { order: Departure::NO_ORDER, recorded, comparison: Comparison::Same };
+    state.edit_definitions(&guest.owner.clone(), |row| {
+        row.departures.entry(id).or_insert(departure);
+    });
 }
 
 /// Drops what was noted about a host that has become the guest's owner, unless that still needs a person.
@@ -270,6 +305,11 @@ pub(in crate::state) fn compare(state: &mut State, host: &HostId, report: &Agent
             continue;
         }
         if listed.state == InstanceState::Running {
+            // Whatever definition the host had before, it has the running one now.
+            let is_old = |departure: &Departure| departure.comparison == Comparison::Same;
+            if state.departure(host, listed.id).is_some_and(is_old) {
+                arrived(state, listed.id, host);
+            }
             target_lost(state, listed.id, host);
         } else if listed.state == InstanceState::Moving {
             note_incoming(state, host, listed);

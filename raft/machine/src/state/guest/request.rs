@@ -348,7 +348,8 @@ fn apply_success(state: &mut State, id: InstanceId, position: usize, host: &Host
             if guest.recovery.is_some() || !is_at_rest {
                 return None;
             }
-            return Some(guest.hand_over(host.clone(), at, awaits_start));
+            super::leftovers::note_move(state, id, host);
+            return Some(state.instances.get_mut(&id)?.hand_over(host.clone(), at, awaits_start));
         }
         if *migration.is_offline {
             // The owner has released the stopped guest. The target defines it next.

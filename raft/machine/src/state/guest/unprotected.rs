@@ -6,6 +6,7 @@
 //! That host's own table still has it as unprotected until its agent reaches a quorum. libvirt's autostart comes
 //! earlier than that, so a guest that has it is not moved.
 
+use crate::definitions::Departure;
 use crate::guest::{GuestAction, TagChange};
 use crate::reply::Rejected;
 use crate::state::{Host, Instance, State, pinned, vote};
@@ -72,7 +73,8 @@ impl Instance {
     pub(crate) fn is_guarded_on(&self, state: &State, host: &Host) -> bool {
         // Its new host may not have written the tag yet, or an operator may have switched it off again.
         let was_recovered_from_there = self.tracking.home.as_ref() == Some(&host.id) && host.fence().is_some();
-        let was_left_there = self.owner != host.id && state.departure(&host.id, self.id).is_some();
+        let was_left_there = self.owner != host.id
+            && state.departure(&host.id, self.id).is_some_and(|left| left.order != Departure::NO_ORDER);
         self.ha_enabled
             || was_left_there
             || (was_recovered_from_there && state.version() >= Version::STARTS_UNPROTECTED)
