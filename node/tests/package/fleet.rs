@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use quorumfence_machine::address::with_brackets;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -19,23 +20,58 @@ pub(crate) const OPERATOR_PASSWORD: &str = "0perator";
 pub(crate) struct Fleet {
     /// `host1` at 192.0.2.1 with its BMC at 192.0.2.101, and so on.
     pub(crate) machines: [Machine; 3],
+    family: Family,
     _shared: TempDir,
+}
+
+/// The only kind of address that a fleet has.
+#[derive(Clone, Copy)]
+pub(crate) enum Family {
+    Ipv4,
+    Ipv6,
+}
+
+impl Family {
+    fn address(self, number: usize) -> String {
+        match self {
+            Self::Ipv4 => format!("192.0.2.{number}"),
+            Self::Ipv6 => format!("fd00::{number}"),
+        }
+    }
+
+    /// Returns the command that gives an interface that address.
+    fn add_address(self, number: usize, interface: &str) -> String {
+        let rest = match self {
+            Self::Ipv4 => "24",
+            Self::Ipv6 => "64 nodad",
+        };
+        format!("ip address add {}/{rest} dev {interface}", self.address(number))
+    }
 }
 
 impl Fleet {
     pub(crate) fn boot(package: &str) -> Self {
-        Self::boot_systems([Path::new("/"); 3], package)
+        Self::boot_in(Family::Ipv4, package)
+    }
+
+    pub(crate) fn boot_in(family: Family, package: &str) -> Self {
+        Self::boot_all([Path::new("/"); 3], family, package)
     }
 
     /// Boots each machine from the files below its path.
     pub(crate) fn boot_systems(systems: [&Path; 3], package: &str) -> Self {
+        Self::boot_all(systems, Family::Ipv4, package)
+    }
+
+    fn boot_all(systems: [&Path; 3], family: Family, package: &str) -> Self {
         let shared = tempfile::tempdir().expect("a temporary directory");
         std::fs::set_permissions(&shared, PermissionsExt::from_mode(0o777)).expect("it is ours");
         let machines = systems.map(|system| Machine::boot_system(system, package, Some(shared.path())));
-        let mut fleet = Self { machines, _shared: shared };
-        fleet
-            .host(3)
-            .must("ip link add lan address 02:00:00:00:00:03 up type bridge && ip address add 192.0.2.3/24 dev lan");
+        let mut fleet = Self { machines, family, _shared: shared };
+        fleet.host(3).must(&format!(
+            "ip link add lan address 02:00:00:00:00:03 up type bridge && {}",
+            family.add_address(3, "lan")
+        ));
         for number in 1..=3 {
             fleet.prepare(fleet.host(number), number);
             fleet.start_bmc(number);
@@ -72,14 +108,17 @@ impl Fleet {
                 .status();
             assert!(added.expect("nsenter").success());
             machine.must(&format!(
-                "ip link set eth0 address 02:00:00:00:00:0{number} up && ip address add 192.0.2.{number}/24 dev eth0"
+                "ip link set eth0 address 02:00:00:00:00:0{number} up && {}",
+                self.family.add_address(number, "eth0")
             ));
         }
     }
 
     fn start_bmc(&mut self, number: usize) {
-        let (machine, here, address) = (&mut self.machines[2], format!("/bmc{number}"), format!("192.0.2.10{number}"));
-        machine.must(&format!("mkdir -p {here}/state && echo 1 >{here}/power && touch {here}/orders && ip address add {address}/24 dev lan"));
+        let address = self.family.address(100 + number);
+        let add_address = self.family.add_address(100 + number, "lan");
+        let (machine, here) = (&mut self.machines[2], format!("/bmc{number}"));
+        machine.must(&format!("mkdir -p {here}/state && echo 1 >{here}/power && touch {here}/orders && {add_address}"));
         for name in ["chassis.sh", "lan.conf", "sim.emu"] {
             let text = std::fs::read_to_string(format!("drivers/fixtures/ipmi_sim/{name}")).expect("a fixture");
             let text = text.replace("@HERE@", &here).replace("127.0.0.1 @PORT@", &format!("{address} 623"));
@@ -91,20 +130,22 @@ impl Fleet {
         machine.must(&format!(
             "cd {here} && chmod +x *.sh && systemd-run --same-dir ipmi_sim -c lan.conf -f sim.emu -s state -n"
         ));
-        machine.until_prints("ss --udp --listening --numeric", &format!("{address}:623"));
+        machine.until_prints("ss --udp --listening --numeric", &format!("{}:623", with_brackets(&address)));
     }
 
     /// Founds a cluster on the third machine, enrols all three in a segment with these options, and arms it.
     pub(crate) fn arm(&self, segment_options: &str) {
         let third = self.host(3);
-        third.must(
-            "quorumfence cluster init --name lab --advertise 192.0.2.3:7420 && systemctl start quorumfence-controller",
-        );
+        let controller = with_brackets(&self.family.address(3));
+        third.must(&format!(
+            "quorumfence cluster init --name lab --advertise {controller}:7420 && systemctl start quorumfence-controller"
+        ));
         third.must(&format!("quorumfence segment create default {segment_options}"));
         for number in 1..=3 {
-            self.host(number).start_agent(&format!("host{number}"), third, "192.0.2.3", "qemu:///system");
+            self.host(number).start_agent(&format!("host{number}"), third, &controller, "qemu:///system");
+            let bmc = self.family.address(100 + number);
             third.must(&format!(
-                "echo {PASSWORD} | quorumfence host enrol host{number} --segment default --bmc 192.0.2.10{number} --user admin \
+                "echo {PASSWORD} | quorumfence host enrol host{number} --segment default --bmc {bmc} --user admin \
                  --password-file - --wait"
             ));
         }

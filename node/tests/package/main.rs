@@ -10,6 +10,7 @@ mod feeder;
 mod fleet;
 mod formats;
 mod guide;
+mod identity;
 mod libvirt;
 mod monitors;
 mod probes;
