@@ -250,7 +250,8 @@ impl Client {
     {
         let limit = self.limit;
         let asked = self.targets().into_iter().map(|target| {
-            let (identity, send) = (&self.context.identity, &send);
+            let identity = &self.context.identity;
+            let send = &send;
             async move {
                 let answer = async {
                     let channel = connect_as(identity, target.id, &target.address, limit.min(CONNECT_TIMEOUT)).await?;

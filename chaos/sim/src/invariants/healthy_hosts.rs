@@ -215,7 +215,8 @@ impl HealthyHosts {
             HostFact::Probed { networks } => host.probed_networks = *networks,
             HostFact::Monitored => host.is_monitored = true,
             HostFact::AgentStarted => {
-                (host.is_down, host.grace) = (false, host.grace.filter(|_| host.is_isolated));
+                host.is_down = false;
+                host.grace = host.grace.filter(|_| host.is_isolated);
                 host.agent_runs = at >= host.unread_until;
             }
             HostFact::StopAnnounced { acknowledged, .. } => {

@@ -1,4 +1,4 @@
-//! What a controller remembers about its own watch: when it could not have heard a host, and whom it has refused.
+//! Counts watched silence. A controller remembers when it could not have heard a host, and whom it has refused.
 //!
 //! A pause, an election or an outage of its network is a *gap*. Silence counts outside the gaps, and adds up across
 //! them, so a controller that keeps pausing still comes to a verdict.
