@@ -245,6 +245,8 @@ fn recover_from_dead_host(state: &mut State, at: LogIndex, id: InstanceId, death
         if stays_stopped {
             events.extend(cancel(state, at, id));
         }
+    } else if stays_stopped && let Some(guest) = state.instances.get_mut(&id) {
+        guest.state = InstanceState::Stopped;
     } else {
         // Without a fence the guest may not start elsewhere. The host has only rebooted, so the guest restarts there.
         events.extend(guest::restart_arrived_guest(state, at, id));
