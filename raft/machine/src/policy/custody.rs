@@ -19,7 +19,7 @@ use crate::id::{BootId, HostId, InstanceId};
 use crate::monitor::GuestCheckTiming;
 use crate::outcome::InstanceState;
 use crate::state::guest::{boot_holds_guests, crash, is_in_service};
-use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, recovery, vote};
+use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, monitor, vote};
 use crate::token::Token;
 
 impl State {
@@ -244,13 +244,13 @@ fn ownership_for_record(state: &State, host: &Host, boot: BootId, id: InstanceId
 fn ownership_for_custody(state: &State, host: &Host, boot: BootId, id: InstanceId) -> Ownership {
     let mut ownership = ownership_in_log(state, host, boot, id);
     // After a reboot, the source of a migration lists the guest as stopped instead of migrated. The guest may still run
-    // on a target that last listed it as incoming, and has been silent since.
+    // on a target that has not become its owner, because that is silent or being fenced.
     let is_stopped = state.instance(&id).is_some_and(|guest| guest.state == InstanceState::Stopped);
-    if is_stopped && ownership.location == Location::Here {
-        let mut targets = state.hosts_receiving().filter(|target| target.id != host.id);
-        if let Some(target) = targets.find(|target| recovery::may_run(state, target, id)) {
-            ownership.location = Location::Elsewhere(target.id.clone());
-        }
+    if is_stopped
+        && ownership.location == Location::Here
+        && let Some(target) = may_run_on(state, id).find(|target| target.id != host.id)
+    {
+        ownership.location = Location::Elsewhere(target.id.clone());
     }
     ownership
 }

@@ -39,8 +39,6 @@ pub(in crate::state) enum Group {
     Blocklisted,
     /// Its lease is revoked, and its mailbox is not closed yet.
     WithRevokedLease,
-    /// Its agent lists a guest that is being migrated or started there.
-    Receiving,
     /// It has a reaction, or shows a sign of a partial failure.
     WithPartialFailure,
     /// A reaction has done something on it.
@@ -67,7 +65,6 @@ impl Grouped<Group> for Host {
             (Group::MayNeedFallback, may_need_fallback(self)),
             (Group::Blocklisted, self.is_only_blocklisted()),
             (Group::WithRevokedLease, self.lease().is_some_and(|lease| lease.stage == LeaseStage::Revoked)),
-            (Group::Receiving, self.agent.as_ref().is_some_and(|agent| !agent.moving.is_empty())),
             (Group::WithPartialFailure, self.may_have_partial_failure()),
             (Group::HasReacted, self.life.past_reaction.is_some()),
         ];
@@ -155,11 +152,6 @@ impl State {
     /// Returns the hosts whose recovery drill is under way, by name.
     pub(crate) fn hosts_in_recovery_drill(&self) -> impl Iterator<Item = &Host> {
         self.hosts.group(&Group::InRecoveryDrill)
-    }
-
-    /// Returns the hosts whose agents list a guest that is on its way there, by name.
-    pub(crate) fn hosts_receiving(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.group(&Group::Receiving)
     }
 
     /// Returns the hosts that have a reaction or may need one, by name.
