@@ -398,9 +398,13 @@ fn comparison_after(
         return if is_final { None } else { Some(departure.comparison.clone()) };
     };
     let is_back = guest.owner == *host && guest.recovery.is_none();
-    // A copy that runs can still change its disks, or become the guest itself.
-    let details =
-        listed.details.as_deref().filter(|_| !matches!(listed.state, InstanceState::Moving | InstanceState::Running));
+    // A copy that runs can still change its disks, or become the guest itself. A late report of a fenced boot cannot.
+    let is_settled = |details: &&GuestDetails| match listed.state {
+        InstanceState::Moving => false,
+        InstanceState::Running => state.is_fenced_boot(host, report.boot) && departure.recorded.differ_from(details),
+        InstanceState::Stopped | InstanceState::Crashed | InstanceState::Migrated => true,
+    };
+    let details = listed.details.as_deref().filter(is_settled);
     match (&departure.comparison, details) {
         (Comparison::Open | Comparison::Same, _) if is_back => None,
         (Comparison::Open, Some(details)) if departure.recorded.differ_from(details) => {
