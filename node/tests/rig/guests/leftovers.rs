@@ -97,6 +97,7 @@ fn two_guests_that_write_one_disk_fail_the_check_and_the_cluster_starts_no_secon
     let image = site.shared("web.raw");
     site.sh(1, &format!("truncate -s 1M {image}"));
     site.start(1, "web", &without_lock("web", &image));
+    site.sh(2, &format!("{PROGRAM} agent guard allow twin"));
     site.start(2, "twin", &without_lock("twin", &image));
     site.says("status", &format!("web on host1 writes the disk {image}, and so does twin"));
     assert_eq!(["status --check", "doctor"].map(|check| site.attempt(check).0 == 0), [false; 2]);

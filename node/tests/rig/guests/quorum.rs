@@ -194,7 +194,11 @@ fn a_firewall_a_small_mtu_and_a_wrong_clock_among_the_survivors_are_named() {
     clock.write_all_at(&(-3 * 86_400 * 1_000_000_000_i64).to_ne_bytes(), 24).unwrap();
     site.has_obstacle(Some("clocks_apart"));
     site.says("status", "the clock of controller-3 is");
-    until(|| site.controller_log(3), |log| log.contains("compare their clocks"));
+    // A clock that is behind breaks no link (rule 81).
+    site.stop_controller(1);
+    site.start_controller(1);
+    site.lead_with(3);
+    site.lead_with(1);
 }
 
 #[test]
