@@ -96,11 +96,15 @@ fn a_guest_that_libvirt_stops_for_a_shutdown_of_its_host_runs_again() {
 #[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_that_failed_to_start_is_no_alarm_once_an_operator_stops_it() {
     let site = Site::armed();
-    site.define(1, &guest("db", &file_disk(&site.shared("missing"))));
-    site.says("instance list", "db");
-    assert_eq!(site.attempt("instance start db").0, 1);
-    fails_the_check(&site, "db is down");
+    let image = site.image("db");
+    site.start_writer("db", &file_disk(&image));
+    site.sh(2, &format!("mv {image} {image}.away; kill -KILL $(cat /run/libvirt/qemu/db.pid)"));
+    fails_the_check(&site, "fails to start on host2");
     site.run("instance stop db");
+    site.turns_green();
+
+    // The failed start of a guest that should stay stopped is only its command's error.
+    assert_eq!(site.attempt("instance start db").0, 1);
     site.turns_green();
 }
 
