@@ -3,6 +3,7 @@
 //! They would also notice at their next link test, but an election can be over by then. A member that cannot be reached
 //! is not waited for, so this narrows the risk of rule 64 in deploy/docs/safety.md and does not end it.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -26,9 +27,17 @@ impl<E: Environment> Replica<E> {
         self.allow_votes(others.is_empty());
         let replica = self.clone();
         async move {
-            let questions = join_all(others.iter().map(|peer| replica.compare_stores(peer)));
+            let is_old_copy = AtomicBool::new(false);
+            let questions = join_all(others.iter().map(|peer| replica.compare_stores(peer, &is_old_copy)));
             drop(E::Runtime::timeout(HOLD_MAX, questions.boxed()).await);
-            replica.allow_votes(true);
+            if !is_old_copy.into_inner() {
+                return replica.allow_votes(true);
+            }
+            // If the original still runs, the advice must not be to remove this member.
+            replica.end_if_copy().boxed().await;
+            if !replica.stopped() {
+                drop(replica.stop_as_old_copy().await);
+            }
         }
         .boxed()
     }
@@ -45,11 +54,11 @@ impl<E: Environment> Replica<E> {
         if is_free && !self.stopped() { Ok(()) } else { Err(HandleError::Stopped) }
     }
 
-    async fn compare_stores(&self, listed: &Peer) {
+    async fn compare_stores(&self, listed: &Peer, is_old_copy: &AtomicBool) {
         let own = &self.inner.introduction;
         let question = pb::StoreQuestion { run: own.run, index_at_start: own.index_at_start };
         match self.inner.transport.ask_about_store(&self.locate(listed), question, LINK_DEADLINE).await {
-            Ok(Some(pb::StoreReply { has_gone_back: true })) => drop(self.stop_as_old_copy().await),
+            Ok(Some(pb::StoreReply { has_gone_back: true })) => is_old_copy.store(true, Ordering::Relaxed),
             // The member may be the old copy. If it has started first, it could not ask this replica.
             Ok(Some(_) | None) => drop(self.check_link(listed).await),
             Err(error) => tracing::debug!(peer = %listed, %error, "cannot ask whether this store is an old copy"),
