@@ -43,6 +43,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
         &[
             "fencing.v1.Cluster/ClusterKeyFetch",
             "fencing.v1.Cluster/Observe",
+            "fencing.v1.Digests/CheckStore",
             "fencing.v1.Digests/Digest",
             "fencing.v1.Raft/AppendEntries",
             "fencing.v1.Raft/InstallSnapshot",

@@ -192,13 +192,13 @@ fn a_firewall_a_small_mtu_and_a_wrong_clock_among_the_survivors_are_named() {
 
     let clock = fs::File::options().write(true).open(site.host(3).directory().join("clock")).unwrap();
     clock.write_all_at(&(-3 * 86_400 * 1_000_000_000_i64).to_ne_bytes(), 24).unwrap();
-    site.has_obstacle(Some("clocks_apart"));
     site.says("status", "the clock of controller-3 is");
     // A clock that is behind breaks no link (rule 81).
     site.stop_controller(1);
     site.start_controller(1);
     site.lead_with(3);
     site.lead_with(1);
+    site.has_obstacle(None);
 }
 
 #[test]
