@@ -1,4 +1,4 @@
-//! What the agent remembers about each guest across its own restart: one JSON file for each guest, in one folder.
+//! Keeps the agent's notes about guests across its own restart: one JSON file for each guest, in one folder.
 //!
 //! The values in memory count. A full or failing disk therefore loses nothing while the agent runs: [`Remembered::sync`]
 //! tries again at each inventory, and its error becomes a finding.
