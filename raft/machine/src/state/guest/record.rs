@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | runs | Its definition as it runs. |
 //! | crashed, left, or ended with its host | That one stays, unless its owner edits the persistent definition. |
+//! | may run on another host | That one stays, if its owner lists only disks that the guest had left. |
 //! | was stopped, or its host announced its shutdown | Its persistent definition. |
 //! | is down, and its owner cannot be asked | An operator may correct it. |
 //!
@@ -16,7 +17,7 @@ use crate::guest::{Correction, GuestAction, GuestDetails, RecordFacts, RecordOri
 use crate::id::HostId;
 use crate::outcome::InstanceState;
 use crate::reply::Rejected;
-use crate::state::{Instance, State};
+use crate::state::{Instance, State, may_run_on};
 use crate::token::LogIndex;
 use crate::version::Version;
 
@@ -25,6 +26,8 @@ use crate::version::Version;
 pub(crate) struct RecordRules {
     pub(super) version: Version,
     awaits_start: bool,
+    /// A host other than its owner lists a process of it.
+    may_run_elsewhere: bool,
 }
 
 impl Instance {
@@ -36,6 +39,10 @@ impl Instance {
     /// Returns whether the record from the guest's last run stays in force, although its owner lists it without a process.
     pub(crate) fn keeps_record(&self, listing: &InstanceReport, rules: RecordRules) -> bool {
         let Some(stored) = self.record() else { return false };
+        // A migration back to the owner has failed, and left the definition from the guest's earlier stay there.
+        if rules.may_run_elsewhere && !listing.state.is_here() && has_dormant_disk(listing, stored) {
+            return true;
+        }
         let Some(listed) = listing.details.as_deref().and_then(GuestDetails::record) else { return false };
         // If the text of that run never arrived, there is nothing to keep.
         if stored.origin != RecordOrigin::Running || self.tracking.definition_outdated || !self.ha_enabled {
@@ -98,9 +105,16 @@ impl Instance {
     }
 }
 
+/// Returns whether a listing has a disk that the guest does not write by its record.
+fn has_dormant_disk(listing: &InstanceReport, record: &RecordFacts) -> bool {
+    let Some(listed) = listing.details.as_deref() else { return false };
+    listed.exclusive_disks.iter().any(|disk| record.dormant_disks.contains(disk))
+}
+
 impl State {
     pub(crate) fn record_rules(&self, guest: &Instance) -> RecordRules {
-        RecordRules { version: self.version(), awaits_start: self.awaits_start(guest) }
+        let may_run_elsewhere = self.guards_disks() && may_run_on(self, guest.id).any(|host| host.id != guest.owner);
+        RecordRules { version: self.version(), awaits_start: self.awaits_start(guest), may_run_elsewhere }
     }
 
     /// Returns whether the next start of a guest is to announce its addresses. That taints the domain, so a guest that

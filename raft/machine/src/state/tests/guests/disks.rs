@@ -276,6 +276,19 @@ fn a_host_that_was_last_heard_during_a_migration_has_newer_disks_unless_they_are
 }
 
 #[test]
+fn a_migration_back_that_fails_does_not_bring_the_owners_old_disks_back() {
+    let mut rig = site_on_base();
+    send(&mut rig, 2, on_disk(2, Running, "overlay"));
+    let mut incoming = on_disk(1, InstanceState::Moving, "overlay");
+    let edits = RecordFacts { pending_edits: "disks".into(), dormant_disks: vec![disk("base")], ..Default::default() };
+    *Arc::make_mut(incoming.instances[0].details.as_mut().unwrap()).notes.record = Some(Box::new(edits));
+    send(&mut rig, 2, on_disk(2, InstanceState::Moving, "overlay"));
+    send(&mut rig, 1, incoming);
+    send(&mut rig, 1, on_disk(1, Stopped, "base"));
+    assert_eq!(&*first(&rig).definition, "overlay");
+}
+
+#[test]
 fn a_snapshot_on_the_new_host_is_no_stale_record() {
     let mut rig = site_on_base();
     recover(&mut rig);
