@@ -68,11 +68,12 @@ impl TryFrom<pb::host_definitions::Disks> for RecordedDisks {
 
 impl From<HostDefinitions> for pb::HostDefinitions {
     fn from(HostDefinitions { host, report, departures }: HostDefinitions) -> Self {
-        let row = |(id, Departure { order, recorded, comparison }): (InstanceId, _)| pb::host_definitions::Departure {
+        let row = |(id, departure): (InstanceId, Departure)| pb::host_definitions::Departure {
             instance: id.0.into(),
-            order: order.0.0,
-            recorded: Some(recorded.into()),
-            comparison: Some(match comparison {
+            order: departure.order.0.0,
+            recorded: Some(departure.recorded.into()),
+            earlier_paths: departure.earlier_paths.into_iter().collect(),
+            comparison: Some(match departure.comparison {
                 Comparison::Open => Wire::Open(pb::Unit {}),
                 Comparison::Same => Wire::Same(pb::Unit {}),
                 Comparison::Differs(disks) => Wire::Differs(disks.into()),
@@ -92,7 +93,8 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
                 Wire::Differs(disks) => Comparison::Differs(required(Some(disks), "differs")?),
             };
             let (order, recorded) = (Token(LogIndex(row.order)), required(row.recorded, "recorded")?);
-            Ok((instance(row.instance)?, Departure { order, recorded, comparison }))
+            let earlier_paths = sorted(row.earlier_paths, "earlier_paths")?.into_iter().collect();
+            Ok((instance(row.instance)?, Departure { order, recorded, earlier_paths, comparison }))
         })?;
         Ok(Self {
             host: name(message.host, "host")?,

@@ -95,7 +95,10 @@ pub struct Departure {
     pub order: Token,
     /// The disks in its record at that time.
     pub recorded: RecordedDisks,
-    /// Whether its former host has the same.
+    /// The disks of a definition that the host had from an earlier stay of the guest. It still has that one if the guest
+    /// has not come that far.
+    pub earlier_paths: BTreeSet<String>,
+    /// Whether its former host has the same disks as the record.
     pub comparison: Comparison,
 }
 
@@ -104,8 +107,7 @@ pub struct Departure {
 pub struct RecordedDisks {
     /// As [`crate::GuestDetails::disks_digest`].
     pub digest: Option<u64>,
-    /// As [`crate::RecordFacts::persistent_digest`], if the guest had pending edits. It is also set if the host may
-    /// list an older definition.
+    /// As [`crate::RecordFacts::persistent_digest`], if the guest had pending edits.
     pub edited_digest: Option<u64>,
     /// The paths of the disks that it writes, by its live or its persistent definition.
     pub paths: BTreeSet<String>,

@@ -144,6 +144,20 @@ fn check_stale_records(state: &State, findings: &mut Findings) {
                 // Its start is being called off.
                 continue;
             }
+            if departure.is_mere_suspicion() {
+                let text = format!(
+                    "{} may have run on {} while that host was not heard, and its definition there names {}, not {}",
+                    guest.name,
+                    former.host,
+                    list(other.paths.difference(&departure.recorded.paths).collect()),
+                    list(departure.recorded.paths.difference(&other.paths).collect()),
+                );
+                let advice = "The guest had these disks during an earlier stay there. Accept this finding, unless a block \
+                              commit or a block copy went back to them just before that host failed. In that case run \
+                              {}, and copy both images before you choose one.";
+                findings.add(Finding::new(Code::StaleRecord, guest, text).advise(advice, [Op::StopGuest.plain()]));
+                continue;
+            }
             let text = format!(
                 "{} was recovered on {}, but its definition on {} named {}, which may have its last writes",
                 guest.name,

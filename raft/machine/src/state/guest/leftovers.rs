@@ -8,11 +8,12 @@
 //! | was not ordered to start elsewhere | The listing becomes its record. |
 //! | is being started elsewhere, for the first time | The same, and that start is refused unless it has taken effect. |
 //! | last ran on this host, which never became its owner | It starts only there, from that host's definition. A finding calls a person. |
+//! | had these disks in an earlier stay there | If the host was unheard, a finding calls a person. No start waits. |
 //! | may have run elsewhere | Both sets of disks may have writes. Nothing changes, and a finding calls a person. |
 //!
 //! Invariant: a recovery on stale disks is noticed as soon as the former host reports (rule 77 in deploy/docs/safety.md).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::command::{AgentReport, InstanceReport, postdates};
 use crate::definitions::{
@@ -58,6 +59,22 @@ impl Departure {
     /// The order of a guest that has left by a migration or a move.
     pub(in crate::state) const NO_ORDER: Token = Token(LogIndex(0));
 
+    fn open(order: Token, recorded: RecordedDisks) -> Self {
+        Self { order, recorded, earlier_paths: BTreeSet::new(), comparison: Comparison::Open }
+    }
+
+    /// Returns whether the definition from the guest's earlier stay explains these disks.
+    fn had_earlier(&self, disks: &RecordedDisks) -> bool {
+        let is_known = |path| self.earlier_paths.contains(path) || self.recorded.paths.contains(path);
+        !self.earlier_paths.is_empty() && disks.paths.iter().all(is_known)
+    }
+
+    /// Returns whether the leftover has other disks than the record, but may be older than that. Only a block commit
+    /// back to an earlier image makes it newer.
+    pub(crate) fn is_mere_suspicion(&self) -> bool {
+        self.other_disks().is_some_and(|other| self.had_earlier(other))
+    }
+
     /// Returns the disks of the leftover, if they are not those of the record.
     pub fn other_disks(&self) -> Option<&RecordedDisks> {
         if let Comparison::Differs(disks) = &self.comparison { Some(disks) } else { None }
@@ -73,13 +90,6 @@ impl RecordedDisks {
             edited_digest: edited.map(|facts| facts.persistent_digest),
             paths: details.exclusive_disks.iter().chain(dormant).map(|disk| disk.path.clone()).collect(),
         }
-    }
-
-    /// Adds the disks of an older definition, which a listing may show instead.
-    fn or(mut self, older: &Self) -> Self {
-        self.edited_digest = self.edited_digest.or(older.edited_digest).or(older.digest);
-        self.paths.extend(older.paths.iter().cloned());
-        self
     }
 
     /// Returns whether a later listing of the same definition names other disks.
@@ -146,7 +156,10 @@ impl State {
     pub(super) fn newer_disks_elsewhere(&self, guest: &Instance) -> Option<String> {
         let ran_there_last = |row: &&HostDefinitions| {
             let Some(departure) = row.departures.get(&guest.id) else { return false };
-            row.host != guest.owner && departure.order > guest.token && !guest.was_seen_since(departure.order.0)
+            if row.host == guest.owner || departure.is_mere_suspicion() {
+                return false;
+            }
+            departure.order > guest.token && !guest.was_seen_since(departure.order.0)
         };
         let stale = self.definitions.group(&Group::Stale(guest.id)).filter(ran_there_last);
         let last_host = &stale.max_by_key(|row| row.departures.get(&guest.id).map(|departure| departure.order))?.host;
@@ -201,14 +214,12 @@ pub(in crate::state) fn store_report(
 pub(in crate::state) fn note_departure(state: &mut State, id: InstanceId, from: &HostId, order: Token) {
     let Some(guest) = state.instance(&id).filter(|_| state.guards_disks()) else { return };
     let Some(details) = guest.details.as_deref().filter(|details| details.disks_digest.is_some()) else { return };
-    let recorded = RecordedDisks::of(details);
-    store_departure(state, id, from, Departure { order, recorded, comparison: Comparison::Open });
+    store_departure(state, id, from, Departure::open(order, RecordedDisks::of(details)));
 }
 
 /// Notes that a live migration is bringing a guest to a host, which may run it before it is heard again.
 ///
-/// The listing gives the disks to compare with, because it also has those of an old definition on that host. They are
-/// all that is left if the migration fails.
+/// The listing also has the disks of an old definition on that host. They are all that is left if the migration fails.
 fn note_incoming(state: &mut State, host: &HostId, listed: &InstanceReport) {
     let Some(guest) = state.instance(&listed.id).filter(|guest| guest.ha_enabled && guest.owner != *host) else {
         return;
@@ -216,9 +227,9 @@ fn note_incoming(state: &mut State, host: &HostId, listed: &InstanceReport) {
     let (Some(stored), Some(details)) = (guest.details.as_deref(), listed.details.as_deref()) else { return };
     let has_recorded_disks = details.disks_digest.is_some() && details.disks_digest == stored.disks_digest;
     if has_recorded_disks && details.record().is_some() {
-        let order = Token(state.last_entry());
-        let recorded = RecordedDisks::of(details);
-        store_departure(state, listed.id, host, Departure { order, recorded, comparison: Comparison::Open });
+        let departure = Departure::open(Token(state.last_entry()), RecordedDisks::of(stored));
+        let earlier_paths = &RecordedDisks::of(details).paths - &departure.recorded.paths;
+        store_departure(state, listed.id, host, Departure { earlier_paths, ..departure });
     }
 }
 
@@ -229,9 +240,11 @@ fn store_departure(state: &mut State, id: InstanceId, from: &HostId, departure: 
         let earlier = row.departures.entry(id).or_insert_with(|| departure.clone());
         if earlier.comparison == Comparison::Same && *from == owner {
             *earlier = departure;
-        } else if earlier.comparison == Comparison::Same {
+        } else if earlier.comparison == Comparison::Same || (earlier.is_mere_suspicion() && *from != owner) {
             // If the guest has not come that far, this host still has the definition from its earlier stay.
-            *earlier = Departure { recorded: departure.recorded.or(&earlier.recorded), ..departure };
+            let earlier_paths = &(&earlier.earlier_paths | &earlier.recorded.paths) | &departure.earlier_paths;
+            let comparison = earlier.other_disks().cloned().map_or(Comparison::Open, Comparison::Differs);
+            *earlier = Departure { earlier_paths, comparison, ..departure };
         } else if earlier.order < owned_since && *from == owner {
             // The guest has been back since. What was found about its earlier stay still needs a person.
             *earlier = Departure { comparison: earlier.comparison.clone(), ..departure };
@@ -253,7 +266,7 @@ pub(in crate::state) fn note_move(state: &mut State, id: InstanceId, to: &HostId
     let Some(guest) = state.instance(&id).filter(|guest| state.guards_disks() && guest.owner != *to) else { return };
     let has_disks = |details: &&GuestDetails| details.disks_digest.is_some() && !details.transient;
     let Some(recorded) = guest.details.as_deref().filter(has_disks).map(RecordedDisks::of) else { return };
-    let departure = Departure { order: Departure::NO_ORDER, recorded, comparison: Comparison::Same };
+    let departure = Departure { comparison: Comparison::Same, ..Departure::open(Departure::NO_ORDER, recorded) };
     state.edit_definitions(&guest.owner.clone(), |row| {
         row.departures.entry(id).or_insert(departure);
     });
@@ -398,6 +411,12 @@ fn comparison_after(
         return if is_final { None } else { Some(departure.comparison.clone()) };
     };
     let is_back = guest.owner == *host && guest.recovery.is_none();
+    // A host that was heard throughout would have reported a guest that ran there.
+    let is_news = |details: &GuestDetails| {
+        departure.recorded.differ_from(details)
+            && (!departure.had_earlier(&RecordedDisks::of(details))
+                || was_unheard(state, host, report, departure.order))
+    };
     // A copy that runs can still change its disks, or become the guest itself. A late report of a fenced boot cannot.
     let is_settled = |details: &&GuestDetails| match listed.state {
         InstanceState::Moving => false,
@@ -407,9 +426,7 @@ fn comparison_after(
     let details = listed.details.as_deref().filter(is_settled);
     match (&departure.comparison, details) {
         (Comparison::Open | Comparison::Same, _) if is_back => None,
-        (Comparison::Open, Some(details)) if departure.recorded.differ_from(details) => {
-            Some(Comparison::Differs(RecordedDisks::of(details)))
-        }
+        (Comparison::Open, Some(details)) if is_news(details) => Some(Comparison::Differs(RecordedDisks::of(details))),
         (Comparison::Open, Some(_)) if is_final => Some(Comparison::Same),
         (Comparison::Differs(earlier), Some(details))
             if guest.owner != *host
@@ -422,4 +439,10 @@ fn comparison_after(
         }
         (comparison, _) => Some(comparison.clone()),
     }
+}
+
+/// Returns whether a host has been lost or has rebooted since an order.
+fn was_unheard(state: &State, host: &HostId, report: &AgentReport, order: Token) -> bool {
+    let Some(host) = state.host(host) else { return true };
+    host.up_boot() != Some(report.boot) || host.agent.as_ref().is_some_and(|agent| agent.heard_again_at > order.0)
 }

@@ -276,6 +276,22 @@ fn a_host_that_was_last_heard_during_a_migration_has_newer_disks_unless_they_are
 }
 
 #[test]
+fn the_disks_of_an_earlier_stay_on_a_dead_target_call_a_person_and_stop_no_start() {
+    let mut rig = site_on_base();
+    send(&mut rig, 2, on_disk(2, Running, "base"));
+    send(&mut rig, 1, on_disk(1, InstanceState::Migrated, "base"));
+    send(&mut rig, 2, on_disk(2, Running, "overlay"));
+    let fence = rig.fence(2);
+    assign(&mut rig, fence, 1);
+    rig.fence(1);
+    send(&mut rig, 1, on_disk(11, Stopped, "base"));
+    assert_eq!(other_paths(&rig, 1), Some([disk("base").path].into()));
+
+    assign(&mut rig, fence, 3);
+    assert_eq!(rig.state.guest_record(&host(3), instance(1)).unwrap().conditions.conflict, None);
+}
+
+#[test]
 fn a_migration_back_that_fails_does_not_bring_the_owners_old_disks_back() {
     let mut rig = site_on_base();
     send(&mut rig, 2, on_disk(2, Running, "overlay"));
