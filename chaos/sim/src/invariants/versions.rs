@@ -22,8 +22,15 @@ pub(super) struct VersionFloors {
     unnoticed: BTreeSet<(InstanceId, HostId)>,
     /// The guests whose stale record the log has found, until their next boot.
     noticed: BTreeMap<InstanceId, HostId>,
-    /// The guests with two sets of disks, until their next boot. The record follows the one that a start under way has.
-    in_doubt: BTreeSet<InstanceId>,
+    /// The guests with two sets of disks. The record follows the one that a start under way has.
+    in_doubt: BTreeMap<InstanceId, Doubt>,
+}
+
+/// A doubt about a guest's disks. It ends once the guest has booted, and its record has the disks of that boot.
+#[derive(Debug)]
+struct Doubt {
+    recorded_disks: u32,
+    has_booted: bool,
 }
 
 impl VersionFloors {
@@ -54,18 +61,26 @@ impl VersionFloors {
             if !self.unnoticed.remove(&(instance, host.clone())) {
                 self.noticed.insert(instance, host.clone());
             }
-            self.in_doubt.insert(instance);
+            self.in_doubt.insert(instance, Doubt { recorded_disks: recorded.disks, has_booted: false });
             self.recorded.entry(instance).or_default().disks = 0;
         } else if let GuestChange::Recorded(versions) = change {
             // A guest that opts out has no copy, which is not an older one.
             let state = if versions.state == 0 { recorded.state } else { versions.state };
             self.recorded.insert(instance, versions);
-            if self.in_doubt.contains(&instance) {
-                self.recorded.entry(instance).or_default().disks = 0;
+            if let Some(doubt) = self.in_doubt.get_mut(&instance) {
+                if doubt.has_booted && doubt.recorded_disks != versions.disks {
+                    self.in_doubt.remove(&instance);
+                } else {
+                    doubt.recorded_disks = versions.disks;
+                    self.recorded.entry(instance).or_default().disks = 0;
+                }
             }
             return is_older(Versions { state, ..versions }, recorded).then_some("and the log had newer ones");
         } else if let GuestChange::Booted(versions) = change {
-            self.in_doubt.remove(&instance);
+            match self.in_doubt.get_mut(&instance) {
+                Some(doubt) if doubt.recorded_disks > versions.disks => doubt.has_booted = true,
+                Some(_) | None => drop(self.in_doubt.remove(&instance)),
+            }
             let noticed = self.noticed.remove(&instance);
             let lost = self.left.remove(&instance).filter(|(_, written)| versions.disks < written.disks);
             let unnoticed = lost.filter(|(former, _)| noticed.as_ref() != Some(former));
@@ -126,5 +141,17 @@ mod tests {
         let back = lost.power_on("a", 2).entry(20, vec![admitted("a", 2)]);
         assert_violation::<NothingDestroyed>(&back.clone().seen(Seen::Closed), "nobody is told");
         assert_holds::<NothingDestroyed>(&back.changed(1, "a", GuestChange::StaleRecordFound).seen(Seen::Closed));
+    }
+
+    #[test]
+    fn a_record_in_doubt_may_follow_the_boot_on_the_older_disks_once() {
+        let found = Scenario::new().started(1, "a", None).changed(1, "a", GuestChange::StaleRecordFound);
+        let booted =
+            found.changed(1, "a", GuestChange::Recorded(at(4, 1))).changed(1, "b", GuestChange::Booted(at(2, 1)));
+        let followed =
+            booted.changed(1, "b", GuestChange::Recorded(at(4, 2))).changed(1, "b", GuestChange::Recorded(at(2, 2)));
+        assert_holds::<NothingDestroyed>(&followed);
+        let older = followed.changed(1, "b", GuestChange::Recorded(at(1, 2)));
+        assert_violation::<NothingDestroyed>(&older, "the log had newer");
     }
 }
