@@ -4,6 +4,8 @@
 //! hook, which has to end, asks in another process.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -22,6 +24,9 @@ use crate::single_flight::{SingleFlight, lock};
 const HOOK_WAIT: Duration = Duration::from_secs(3);
 const HOOK_POLL: Duration = Duration::from_micros(500);
 
+/// libvirt gives this folder to QEMU's user and group.
+const OWNED_BY_QEMU: &str = "var/lib/libvirt/qemu";
+
 /// Returns whether [`Mounts::locate`] has stopped following links on the way to a disk.
 fn may_be_link(disk: &GuestFile, mounts: &Mounts) -> bool {
     let path = Path::new(&disk.path);
@@ -29,22 +34,37 @@ fn may_be_link(disk: &GuestFile, mounts: &Mounts) -> bool {
 }
 
 /// Returns the files to which some of these disks lead, or a sentence that says why that is unknown.
-pub(super) fn targets_promptly(disks: &[GuestFile], mounts: &Mounts) -> Result<Vec<GuestFile>, String> {
+///
+/// `root` is the root of the file system that has libvirt's directories.
+pub(super) fn targets_promptly(disks: &[GuestFile], mounts: &Mounts, root: &Path) -> Result<Vec<GuestFile>, String> {
     let deadline = Instant::now() + HOOK_WAIT;
     let mut targets = Vec::new();
     for disk in disks.iter().filter(|disk| may_be_link(disk, mounts)) {
-        let target = real_path(Command::new("realpath").args(["-ez", "--", &disk.path]), deadline)
+        let target = target_of(&disk.path, root, deadline)
             .map_err(|error| format!("it cannot find out which file the disk {} is: {error}", one_line(&disk.path)))?;
-        if !target.is_empty() && target != disk.path {
+        if let Some(target) = target.filter(|target| *target != disk.path) {
             targets.push(mounts.locate(disk.kind, &target));
         }
     }
     Ok(targets)
 }
 
-/// Returns an empty path if there is no such file.
-fn real_path(realpath: &mut Command, deadline: Instant) -> io::Result<String> {
-    let mut child = realpath.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+/// Returns `None` if there is no such file.
+fn target_of(path: &str, root: &Path, deadline: Instant) -> io::Result<Option<String>> {
+    let mut realpath = Command::new("realpath");
+    realpath.args(["-ez", "--", path]).env("LC_ALL", "C");
+    match real_path(&mut realpath, deadline) {
+        // A server with `root_squash` keeps root out of folders that QEMU may enter.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            let Ok(of_qemu) = fs::metadata(root.join(OWNED_BY_QEMU)) else { return Err(error) };
+            real_path(realpath.uid(of_qemu.uid()).gid(of_qemu.gid()), deadline)
+        }
+        answer => answer,
+    }
+}
+
+fn real_path(realpath: &mut Command, deadline: Instant) -> io::Result<Option<String>> {
+    let mut child = realpath.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     while child.try_wait()?.is_none() {
         if Instant::now() >= deadline {
             // It is not waited for, because a hung mount may keep even a killed process.
@@ -53,8 +73,16 @@ fn real_path(realpath: &mut Command, deadline: Instant) -> io::Result<String> {
         }
         thread::sleep(HOOK_POLL);
     }
-    let target = child.stdout.map(io::read_to_string).transpose()?.unwrap_or_default();
-    Ok(target.trim_end_matches('\0').into())
+    let output = child.wait_with_output()?;
+    if output.status.success() {
+        return Ok(Some(String::from_utf8_lossy(&output.stdout).trim_end_matches('\0').into()));
+    }
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    match complaint.trim_end().rsplit(": ").next() {
+        Some("No such file or directory" | "Not a directory") => Ok(None),
+        Some("Permission denied") => Err(io::ErrorKind::PermissionDenied.into()),
+        Some(_) | None => Err(io::Error::other(one_line(&complaint))),
+    }
 }
 
 /// Follows the links of a host's protected guests.
@@ -117,7 +145,7 @@ mod tests {
         let mounts = Mounts::parse(&format!("40 1 0:50 / {} rw - nfs4 nas:/vm rw,nolock", point.display()));
         let disk = |name| mounts.locate(StateKind::Disk, &point.join(name).to_string_lossy());
         let disks = ["absent.img", "db-2.img", "db.img"].map(disk);
-        assert_eq!(targets_promptly(&disks, &mounts), Ok(vec![disk("db-2.img")]));
+        assert_eq!(targets_promptly(&disks, &mounts, &point), Ok(vec![disk("db-2.img")]));
 
         let mut guests = [Domain {
             instance: InstanceId([1; 16]),
@@ -139,5 +167,22 @@ mod tests {
         let silence = real_path(Command::new("sleep").arg("60"), Instant::now()).unwrap_err();
         assert_eq!(silence.to_string(), "its file server does not answer");
         assert!(real_path(&mut Command::new("/no/such/program"), Instant::now() + HOOK_WAIT).is_err());
+    }
+
+    #[test]
+    fn only_a_missing_file_is_no_link() {
+        let failing = |words: &str| {
+            let mut realpath = Command::new("sh");
+            realpath.args(["-c", "echo \"realpath: /vm/db.img: $0\" >&2; exit 1", words]);
+            real_path(&mut realpath, Instant::now() + Duration::from_secs(60)).map_err(|error| error.to_string())
+        };
+        assert_eq!(failing("No such file or directory"), Ok(None));
+        assert_eq!(failing("Permission denied"), Err("permission denied".into()));
+        assert_eq!(failing("Stale file handle"), Err("realpath: /vm/db.img: Stale file handle".into()));
+
+        let folder = tempfile::tempdir().unwrap();
+        let circle = folder.path().join("db.img");
+        std::os::unix::fs::symlink(&circle, &circle).unwrap();
+        assert!(target_of(&circle.to_string_lossy(), folder.path(), Instant::now() + Duration::from_secs(60)).is_err());
     }
 }

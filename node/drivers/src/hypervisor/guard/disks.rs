@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{self, BufRead, BufReader};
+use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -23,6 +23,9 @@ pub const DISK_QUESTION: InstanceId = InstanceId([0; 16]);
 /// Its first line is the list without its guests. Each further line has one guest, so that the hook parses only those
 /// in which it finds a key.
 const LIST: &str = "disks.jsonl";
+
+/// No controller has a list with this digest, so the agent asks for a new one.
+const DIGEST_IF_DAMAGED: u64 = u64::MAX;
 
 /// The agent's answer to a [`DiskQuestion`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,33 @@ pub(super) struct WrittenDisks {
     pub(super) doubt: Option<String>,
 }
 
+/// The list of disks as it is in its file.
+#[derive(Debug, Default)]
+pub(super) struct StoredList {
+    header: DiskList,
+    /// One line for each.
+    guests: String,
+}
+
+impl StoredList {
+    pub(super) fn is_empty(&self) -> bool {
+        self.guests.is_empty()
+    }
+
+    /// Returns the protected guests that have one of a question's disks.
+    pub(super) fn users(&self, question: &DiskQuestion) -> io::Result<Vec<DiskWriter>> {
+        let mut list = self.header.clone();
+        for key in BTreeSet::from_iter(question.disks.iter().flat_map(|disk| list.keys_of(disk))) {
+            for (at, _) in self.guests.match_indices(&key.to_string()) {
+                let start = self.guests[..at].rfind('\n').map_or(0, |end_of_last| end_of_last + 1);
+                let line = self.guests[start..].lines().next().unwrap_or_default();
+                list.hosts.push(Arc::new(serde_json::from_str(line)?));
+            }
+        }
+        Ok(list.users(question))
+    }
+}
+
 impl GuardFiles {
     /// Replaces the list of disks durably.
     pub fn store_disk_list(&self, list: &DiskList) -> io::Result<()> {
@@ -57,33 +87,21 @@ impl GuardFiles {
         write_durably(&self.data_dir, LIST, &text)
     }
 
-    /// Returns the digest of the stored list; that of an empty one if it is missing or damaged.
+    /// Returns the stored list. It is empty until the agent has stored one.
+    pub(super) fn disk_list(&self) -> io::Result<StoredList> {
+        let mut text = match fs::read_to_string(self.data_dir.join(LIST)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(StoredList::default()),
+            text => text?,
+        };
+        let end_of_header = text.find('\n').ok_or(io::ErrorKind::UnexpectedEof)?;
+        let header = serde_json::from_str(&text[..end_of_header])?;
+        text.drain(..=end_of_header);
+        Ok(StoredList { header, guests: text })
+    }
+
+    /// Returns the digest of the stored list.
     pub(in crate::hypervisor) fn disk_list_digest(&self) -> u64 {
-        let first_line =
-            fs::File::open(self.data_dir.join(LIST)).ok().and_then(|file| BufReader::new(file).lines().next());
-        let header = first_line.and_then(|line| serde_json::from_str::<DiskList>(&line.ok()?).ok());
-        header.map_or(0, |list| list.digest)
-    }
-
-    /// Returns the protected guests that have one of a question's disks, by the stored list.
-    pub(super) fn listed_users(&self, question: &DiskQuestion) -> Vec<DiskWriter> {
-        let text = fs::read_to_string(self.data_dir.join(LIST)).unwrap_or_default();
-        let Some((header, guests)) = text.split_once('\n') else { return Vec::new() };
-        let Ok(mut list) = serde_json::from_str::<DiskList>(header) else { return Vec::new() };
-        for key in BTreeSet::from_iter(question.disks.iter().flat_map(|disk| list.keys_of(disk))) {
-            for (at, _) in guests.match_indices(&key.to_string()) {
-                let start = guests[..at].rfind('\n').map_or(0, |end_of_last| end_of_last + 1);
-                let line = guests[start..].lines().next().unwrap_or_default();
-                list.hosts.extend(serde_json::from_str(line).ok().map(Arc::new));
-            }
-        }
-        list.users(question)
-    }
-
-    /// Returns whether the stored list names any guest.
-    pub(super) fn lists_any_disk(&self) -> bool {
-        let list = fs::File::open(self.data_dir.join(LIST));
-        list.is_ok_and(|file| BufReader::new(file).lines().nth(1).is_some())
+        self.disk_list().map_or(DIGEST_IF_DAMAGED, |list| list.header.digest)
     }
 
     /// Returns the disks that a definition would write, under each name that this host has for them.
@@ -99,7 +117,7 @@ impl GuardFiles {
             // QEMU is about to have it mounted, and only file servers are mounted on demand.
             disk.is_remote |= host.mounts.is_mounted_on_demand(Path::new(&disk.path));
         }
-        match links::targets_promptly(&disks, &host.mounts) {
+        match links::targets_promptly(&disks, &host.mounts, &self.root) {
             Ok(targets) => disks.extend(targets),
             Err(why) => doubt = Some(why),
         }

@@ -172,7 +172,15 @@ impl<'a> Hook<'a> {
             Some(DiskAnswer::Free) => true,
             Some(DiskAnswer::NoQuorum) | None => false,
         };
-        for user in self.files.listed_users(&question) {
+        let listed = self.files.disk_list().and_then(|list| Ok((list.users(&question)?, list)));
+        let (users, list) = match listed {
+            Ok(listed) => listed,
+            Err(error) => {
+                let why = format!("it cannot read its list of protected guests' disks: {error}");
+                return Some(self.refusal_in_doubt(&why, "Restart the agent, which writes the list anew"));
+            }
+        };
+        for user in users {
             if self.runs_here(&user) {
                 return Some(self.disk_refusal(&user, "is running with it on this host"));
             }
@@ -188,14 +196,19 @@ impl<'a> Hook<'a> {
                 return Some(self.disk_refusal(&user, &why));
             }
         }
-        let doubt = doubt.filter(|_| self.files.lists_any_disk())?;
-        Some(format!(
-            "{REFUSAL} {}, because {doubt}. A protected guest may be writing the same file. Try again when the storage \
-             works. If you are sure that nothing else uses its disks, run 'quorumfence agent guard allow {}' as root on \
-             this host first.",
+        if list.is_empty() {
+            return None;
+        }
+        Some(self.refusal_in_doubt(&doubt?, "Try again when the storage works"))
+    }
+
+    fn refusal_in_doubt(&self, why: &str, remedy: &str) -> String {
+        format!(
+            "{REFUSAL} {}, because {why}. A protected guest may be writing the same file. {remedy}. If you are sure that \
+             nothing else uses its disks, run 'quorumfence agent guard allow {}' as root on this host first.",
             self.name,
             self.name_in_commands()
-        ))
+        )
     }
 
     /// libvirt has a status file for each guest with a process. A guest that is replaced passes its name on.

@@ -259,3 +259,16 @@ fn a_guest_is_replaced_on_its_own_host_until_it_has_migrated_or_the_host_has_reb
     host.boot = BootId([3; 16]);
     assert!(host.hook_with(&twin(LUN), "prepare").contains("the cluster cannot be asked"));
 }
+
+#[test]
+fn a_damaged_list_refuses_a_guest_with_disks_until_the_agent_has_replaced_it() {
+    let host = with_listed_disks(elsewhere());
+    for damaged in ["", "{\n"] {
+        host.write("disks.jsonl", damaged);
+        assert!(host.hook_with(&twin(LUN), "prepare").contains("cannot read its list"));
+        assert_eq!(host.hook_with(&twin(""), "prepare"), "allowed");
+        assert_ne!(host.files.disk_list_digest(), DiskList::default().digest);
+    }
+    host.files.store_disk_list(&DiskList::default()).unwrap();
+    assert_eq!(host.hook_with(&twin(LUN), "prepare"), "allowed");
+}
