@@ -126,10 +126,14 @@ impl<E: Environment> AgentSession<E> {
             let host =
                 state.host(&self.host).filter(|host| host.agent.as_ref().is_some_and(|agent| agent.boot != boot))?;
             let local = &mut *self.shared.local();
+            let is_heard = |other: &HostId| {
+                let beat = local.view.hosts.get(other).and_then(|observed| observed.heartbeat);
+                beat.is_some_and(|beat| now - beat.at <= state.settings().suspect_after)
+            };
             // An address at which another host's agent is now does not answer for this one.
             let is_taken = |old: &IpAddr| {
-                local.addresses.iter().any(|(other, address)| address == old && *other != self.host)
-                    || local.identities.refuses_other_host_at(&self.host, *old)
+                local.addresses.iter().any(|(other, address)| address == old && *other != self.host && is_heard(other))
+                    || local.identities.has_other_claim_at(&self.host, *old, now)
             };
             let known_address = local.addresses.get(&self.host).copied().filter(|old| !is_taken(old));
             let claim = Claim { host, boot, claimant: &self.claimant, known_address };

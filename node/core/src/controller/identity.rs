@@ -70,8 +70,6 @@ struct OldAddress {
     /// `None` while a probe is under way.
     next_probe: Option<Millis>,
     misses: u32,
-    /// An earlier process of this controller has noted the address, perhaps before the site was renumbered.
-    is_remembered: bool,
 }
 
 /// The result of the probes of an old address.
@@ -148,7 +146,7 @@ impl Identities {
                 shows_life |= wrote - last.at > patience && now - wrote <= ANSWER_FRESH;
             }
             if let Some(old) = known_address.filter(|old| claimant.has_left(*old)) {
-                shows_life |= self.may_answer(&host.id, old, last.is_none(), now);
+                shows_life |= self.may_answer(&host.id, old, now);
             }
         }
         if shows_life {
@@ -179,8 +177,8 @@ impl Identities {
     }
 
     /// Has a host's old address probed, and returns whether it may still answer.
-    fn may_answer(&mut self, host: &HostId, address: IpAddr, is_remembered: bool, now: Millis) -> bool {
-        let fresh = || OldAddress { address, wanted_at: now, next_probe: Some(now), misses: 0, is_remembered };
+    fn may_answer(&mut self, host: &HostId, address: IpAddr, now: Millis) -> bool {
+        let fresh = || OldAddress { address, wanted_at: now, next_probe: Some(now), misses: 0 };
         let old = self.old_addresses.entry(host.clone()).or_insert_with(fresh);
         if old.address != address {
             *old = fresh();
@@ -205,8 +203,6 @@ impl Identities {
         if let Some(old) = self.old_addresses.get_mut(host) {
             old.misses = match probed {
                 Probed::Silent => old.misses + 1,
-                // No route leads to the network that the site had before.
-                Probed::NotSent if old.is_remembered => old.misses + 1,
                 // A probe that cannot be sent shows nothing (rule 25).
                 Probed::NotSent | Probed::Answered => 0,
             };
@@ -242,8 +238,13 @@ impl Identities {
         self.own_addresses.remove(host);
     }
 
-    pub(super) fn refuses_other_host_at(&self, host: &HostId, address: IpAddr) -> bool {
-        self.refusals.keys().any(|(other, at)| other != host && *at == Some(address))
+    /// Returns whether another host's agent is at an address now, and claims a new boot. Two hosts that have swapped
+    /// their addresses would otherwise wait for each other for ever.
+    pub(super) fn has_other_claim_at(&self, host: &HostId, address: IpAddr, now: Millis) -> bool {
+        self.refusals.iter().any(|((other, at), refusal)| {
+            let is_claim = matches!(refusal.why, AgentRefusal::SecondMachine(_) | AgentRefusal::OtherMachine(_));
+            other != host && *at == Some(address) && is_claim && refusal.lasts(now)
+        })
     }
 
     /// Returns a host's first ping address that its agent does not have. A name counts by its last lookup.

@@ -87,7 +87,7 @@ fn refused(state: &State, agent: &RefusedAgent) -> Finding {
         ))
         .advise(
             "Stop the agent on the copy, and give that machine a name of its own with 'quorumfence agent join'. If the \
-                 host has moved and another machine now answers at its old address, run {}.",
+             host has moved, and its old address belongs to another machine or has no route, run {}.",
             [Op::Fence.with("--reason moved")],
         ),
         AgentRefusal::OtherMachine(machine) => {

@@ -1,5 +1,6 @@
 use quorumfence_machine::{Actor, Change, Evidence, Verdict, Vote};
 
+use super::Probed::{Answered, NotSent, Silent};
 use super::*;
 use crate::sample::{Log, ME, boot, host, report};
 
@@ -58,8 +59,7 @@ fn a_new_boot_counts_once_the_boot_before_is_silent_on_the_network_and_on_its_st
 fn at_another_address_it_counts_once_the_old_one_has_stopped_answering() {
     let mut site = Site::new();
     let copy = at([192, 0, 2, 9]);
-    let (answered, silent, unsent) = (Probed::Answered, Probed::Silent, Probed::NotSent);
-    for (probed, now) in [answered, silent, unsent, unsent, answered, silent, silent].into_iter().zip(108..) {
+    for (probed, now) in [Answered, Silent, NotSent, NotSent, Answered, Silent, Silent].into_iter().zip(108..) {
         assert!(!site.counts(2, &copy, now * 1000));
         site.probe(probed, now * 1000);
     }
@@ -79,14 +79,27 @@ fn a_boot_that_ran_beside_the_host_does_not_take_its_place_when_the_host_dies() 
 }
 
 #[test]
-fn an_address_from_before_a_restart_is_probed_and_may_be_one_without_a_route() {
+fn an_address_from_before_a_restart_must_be_found_silent_too() {
     let mut site = Site { view: View::default(), ..Site::new() };
     let moved = at([198, 51, 100, 1]);
-    for (probed, now) in [(Probed::Answered, 1000), (Probed::NotSent, 2000), (Probed::NotSent, 3000)] {
-        assert!(!site.counts(2, &moved, now));
-        site.probe(probed, now);
+    for (probed, now) in [Answered, NotSent, NotSent, Silent, Silent].into_iter().zip(1..) {
+        assert!(!site.counts(2, &moved, now * 1000));
+        site.probe(probed, now * 1000);
     }
-    assert!(site.counts(2, &moved, 4000));
+    assert!(site.counts(2, &moved, 6000));
+}
+
+#[test]
+fn only_a_present_claim_of_another_host_takes_an_address_over() {
+    let is_taken = |why, now| {
+        let mut identities = Identities::default();
+        identities.refuse(RefusedAgent { host: host("b"), address: Some(OLD.into()), why }, Millis(1000));
+        identities.has_other_claim_at(&host("a"), OLD.into(), Millis(now))
+    };
+    assert!(is_taken(AgentRefusal::SecondMachine(None), 2000));
+    assert!(!is_taken(AgentRefusal::SecondMachine(None), 60_000));
+    assert!(!is_taken(AgentRefusal::UnknownHost, 2000));
+    assert!(!is_taken(AgentRefusal::Handshake(String::new()), 2000));
 }
 
 #[test]
