@@ -216,7 +216,9 @@ impl HealthyHosts {
             HostFact::Monitored => host.is_monitored = true,
             HostFact::AgentStarted => {
                 host.is_down = false;
-                host.grace = host.grace.filter(|_| host.is_isolated);
+                if !host.is_isolated {
+                    host.grace = None;
+                }
                 host.agent_runs = at >= host.unread_until;
             }
             HostFact::StopAnnounced { acknowledged, .. } => {

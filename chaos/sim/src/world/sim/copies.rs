@@ -14,7 +14,10 @@ const NUMBER_OFFSET: u8 = 100;
 impl Sim {
     /// Boots a copy of a host, unless one has run before. It has no guests.
     pub(super) fn start_copy(&mut self, host: &HostId) {
-        let Some(original) = self.hosts.get(host).filter(|_| !self.copies.contains_key(host)) else { return };
+        if self.copies.contains_key(host) {
+            return;
+        }
+        let Some(original) = self.hosts.get(host) else { return };
         let number = original.number + NUMBER_OFFSET;
         let machine: HostId = format!("{host}-copy").parse().expect("a host's name stays one with a suffix");
         let boot = BootId([number; 16]);

@@ -299,7 +299,8 @@ impl Sim {
         boot: BootId,
     ) -> agent::Setup<SimEnvironment> {
         let nodes = self.nodes.keys().map(|id| Peer { id: *id, address: address(*id) }).collect();
-        let (hypervisor, monitors) = (self.laboratory().hypervisor(&link.host), self.monitors_of(&link.host));
+        let hypervisor = self.laboratory().hypervisor(&link.host);
+        let monitors = self.monitors_of(&link.host);
         let (known, refused) = (Arc::clone(&host_node.known), Arc::clone(&host_node.refused));
         let refusals = refused.lock().unwrap_or_else(PoisonError::into_inner).get(&boot).cloned().unwrap_or_default();
         let remembered = known.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -88,7 +88,8 @@ impl Link for SimLink {
             arrives: Arrives::PerhapsTwice,
         };
         let serve = || {
-            let (network, host) = (Arc::clone(&self.network), self.name.clone());
+            let network = Arc::clone(&self.network);
+            let host = self.name.clone();
             async move {
                 let station = network.station(to)?;
                 let attended = station.controller?;

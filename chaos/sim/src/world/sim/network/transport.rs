@@ -84,7 +84,8 @@ impl Transport for SimTransport {
         question: pb::StoreQuestion,
         deadline: Duration,
     ) -> Result<Option<pb::StoreReply>, CallError> {
-        let (from, to) = (self.me, peer.id);
+        let from = self.me;
+        let to = peer.id;
         self.connect(to, Demand { is_large: false, needs_new_connection: true }, deadline).await?;
         let errand = Errand {
             from: Place::Controller(from),
