@@ -183,3 +183,23 @@ fn secrets_do_not_stand_in_debug_output() {
         assert!(!text.contains("hunter2") && !text.contains(&key_as_bytes), "{text}");
     }
 }
+
+#[test]
+fn a_departure_keeps_its_doubts() {
+    use quorumfence_machine::definitions::{Comparison, DefinitionReport, Departure, HostDefinitions, RecordedDisks};
+    use quorumfence_machine::{InstanceId, LogIndex, Token};
+
+    let departure = Departure {
+        order: Token(LogIndex(5)),
+        recorded: RecordedDisks::default(),
+        earlier_paths: ["/srv/a".into(), "/srv/b".into()].into(),
+        may_be_start: true,
+        comparison: Comparison::Open,
+    };
+    let definitions = HostDefinitions {
+        host: "kvm1".parse().unwrap(),
+        report: DefinitionReport::default(),
+        departures: [(InstanceId([1; 16]), departure)].into(),
+    };
+    assert_eq!(HostDefinitions::try_from(pb::HostDefinitions::from(definitions.clone())).unwrap(), definitions);
+}

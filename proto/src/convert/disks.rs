@@ -73,6 +73,7 @@ impl From<HostDefinitions> for pb::HostDefinitions {
             order: departure.order.0.0,
             recorded: Some(departure.recorded.into()),
             earlier_paths: departure.earlier_paths.into_iter().collect(),
+            may_be_start: departure.may_be_start,
             comparison: Some(match departure.comparison {
                 Comparison::Open => Wire::Open(pb::Unit {}),
                 Comparison::Same => Wire::Same(pb::Unit {}),
@@ -94,7 +95,10 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
             };
             let (order, recorded) = (Token(LogIndex(row.order)), required(row.recorded, "recorded")?);
             let earlier_paths = sorted(row.earlier_paths, "earlier_paths")?.into_iter().collect();
-            Ok((instance(row.instance)?, Departure { order, recorded, earlier_paths, comparison }))
+            Ok((
+                instance(row.instance)?,
+                Departure { order, recorded, earlier_paths, may_be_start: row.may_be_start, comparison },
+            ))
         })?;
         Ok(Self {
             host: name(message.host, "host")?,

@@ -31,8 +31,13 @@ pub(super) fn records(earlier: &[Record]) -> [Record; 4] {
     let recorded = RecordedDisks { digest: Some(3), edited_digest: Some(4), paths: ["/srv/db".into()].into() };
     let comparisons = [Comparison::Open, Comparison::Same, Comparison::Differs(RecordedDisks::default())];
     let departures = (1..).zip(comparisons).map(|(number, comparison)| {
-        let earlier_paths = if number == 1 { ["/srv/old.img".into()].into() } else { [].into() };
-        let departure = Departure { order: Token(LogIndex(5)), recorded: recorded.clone(), earlier_paths, comparison };
+        let departure = Departure {
+            order: Token(LogIndex(5)),
+            recorded: recorded.clone(),
+            earlier_paths: [].into(),
+            may_be_start: false,
+            comparison,
+        };
         (InstanceId([number; 16]), departure)
     });
     let options = DefinitionOptions { set_aside: true, move_snapshots: true };

@@ -98,6 +98,9 @@ pub struct Departure {
     /// The disks of a definition that the host had from an earlier stay of the guest. It still has that one if the guest
     /// has not come that far.
     pub earlier_paths: BTreeSet<String>,
+    /// The host has listed the guest only as incoming, and with other disks than the record. That may have been a start
+    /// which the guard refused.
+    pub may_be_start: bool,
     /// Whether its former host has the same disks as the record.
     pub comparison: Comparison,
 }

@@ -60,7 +60,7 @@ impl Departure {
     pub(in crate::state) const NO_ORDER: Token = Token(LogIndex(0));
 
     fn open(order: Token, recorded: RecordedDisks) -> Self {
-        Self { order, recorded, earlier_paths: BTreeSet::new(), comparison: Comparison::Open }
+        Self { order, recorded, earlier_paths: BTreeSet::new(), may_be_start: false, comparison: Comparison::Open }
     }
 
     /// Returns whether the definition from the guest's earlier stay explains these disks.
@@ -225,12 +225,18 @@ fn note_incoming(state: &mut State, host: &HostId, listed: &InstanceReport) {
         return;
     };
     let (Some(stored), Some(details)) = (guest.details.as_deref(), listed.details.as_deref()) else { return };
-    let has_recorded_disks = details.disks_digest.is_some() && details.disks_digest == stored.disks_digest;
-    if has_recorded_disks && details.record().is_some() {
-        let departure = Departure::open(Token(state.last_entry()), RecordedDisks::of(stored));
-        let earlier_paths = &RecordedDisks::of(details).paths - &departure.recorded.paths;
-        store_departure(state, listed.id, host, Departure { earlier_paths, ..departure });
+    let Some(record) = details.record() else { return };
+    if details.disks_digest.is_none() || stored.disks_digest.is_none() {
+        return;
     }
+    let recorded = RecordedDisks::of(stored);
+    let dormant = record.dormant_disks.iter().map(|disk| disk.path.clone());
+    let departure = Departure {
+        earlier_paths: dormant.filter(|path| !recorded.paths.contains(path)).collect(),
+        may_be_start: details.disks_digest != stored.disks_digest,
+        ..Departure::open(Token(state.last_entry()), recorded)
+    };
+    store_departure(state, listed.id, host, departure);
 }
 
 fn store_departure(state: &mut State, id: InstanceId, from: &HostId, departure: Departure) {
@@ -319,7 +325,7 @@ pub(in crate::state) fn compare(state: &mut State, host: &HostId, report: &Agent
         }
         if listed.state == InstanceState::Running {
             // Whatever definition the host had before, it has the running one now.
-            let is_old = |departure: &Departure| departure.comparison == Comparison::Same;
+            let is_old = |departure: &Departure| departure.comparison == Comparison::Same || departure.may_be_start;
             if state.departure(host, listed.id).is_some_and(is_old) {
                 arrived(state, listed.id, host);
             }
@@ -413,9 +419,9 @@ fn comparison_after(
     let is_back = guest.owner == *host && guest.recovery.is_none();
     // A host that was heard throughout would have reported a guest that ran there.
     let is_news = |details: &GuestDetails| {
+        let may_not_have_run = departure.may_be_start || departure.had_earlier(&RecordedDisks::of(details));
         departure.recorded.differ_from(details)
-            && (!departure.had_earlier(&RecordedDisks::of(details))
-                || was_unheard(state, host, report, departure.order))
+            && (!may_not_have_run || was_unheard(state, host, report, departure.order))
     };
     // A copy that runs can still change its disks, or become the guest itself. A late report of a fenced boot cannot.
     let is_settled = |details: &&GuestDetails| match listed.state {

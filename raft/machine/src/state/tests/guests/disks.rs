@@ -292,6 +292,18 @@ fn the_disks_of_an_earlier_stay_on_a_dead_target_call_a_person_and_stop_no_start
 }
 
 #[test]
+fn other_disks_of_an_incoming_guest_count_if_its_host_reboots_and_not_after_a_refused_start() {
+    for (next_boot, expected) in [(12, Some([disk("overlay").path].into())), (2, None)] {
+        let mut rig = site_on_base();
+        let mut incoming = on_disk(2, InstanceState::Moving, "overlay");
+        *Arc::make_mut(incoming.instances[0].details.as_mut().unwrap()).notes.record = Some(Box::default());
+        send(&mut rig, 2, incoming);
+        send(&mut rig, 2, on_disk(next_boot, Stopped, "overlay"));
+        assert_eq!(other_paths(&rig, 2), expected);
+    }
+}
+
+#[test]
 fn a_migration_back_that_fails_does_not_bring_the_owners_old_disks_back() {
     let mut rig = site_on_base();
     send(&mut rig, 2, on_disk(2, Running, "overlay"));
