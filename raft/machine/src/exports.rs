@@ -49,7 +49,7 @@ pub mod inventory {
 pub mod protection {
     pub use crate::findings::{Acceptance, FindingChange, FindingEvent, FindingRecord};
     pub use crate::health::assessment::{
-        LossPlans, PartialOutlook, assess, assess_loss, assess_partial_failure, plan_losses,
+        LossPlans, PartialOutlook, assess, assess_loss, assess_loss_with_findings, assess_partial_failure, plan_losses,
     };
     pub use crate::health::protection::*;
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::protection::{Outlook, assess_loss, assess_partial_failure};
+use quorumfence_machine::protection::{Outlook, assess_loss_with_findings, assess_partial_failure};
 use quorumfence_machine::{Destination, HostId, HostLabel, PartialFailure, what_if_without};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
@@ -46,7 +46,7 @@ pub(crate) fn of(protection: &Protection, request: pb::WhatIfRequest) -> Result<
     lost.iter().try_for_each(|id| hosts::known(state, id).map(drop))?;
     let servers = servers::all(state, &listing.servers);
     let losses = what_if_without(state, &lost, &observations.unusable_targets(state));
-    let assessment = assess_loss(state, observations, &lost);
+    let assessment = assess_loss_with_findings(state, observations, &protection.health.findings, &lost);
     let mut places = BTreeMap::new();
     for (guest, to) in losses.iter().flat_map(|loss| &loss.guests) {
         let target = if let Some(Destination::Host { host, .. }) = to { Some(host.clone()) } else { None };

@@ -105,8 +105,21 @@ pub(crate) fn assess_each_host(
 
 /// Returns what would follow for these hosts and their guests if they all failed at once.
 pub fn assess_loss(state: &State, observations: &Observations, lost: &BTreeSet<HostId>) -> Assessment {
+    assess_loss_with_findings(state, observations, &[], lost)
+}
+
+/// Does what [`assess_loss`] does, and also heeds what only agents' connections show, as the `present` findings have it.
+pub fn assess_loss_with_findings(
+    state: &State,
+    observations: &Observations,
+    present: &[Finding],
+    lost: &BTreeSet<HostId>,
+) -> Assessment {
     let plans = plans::plan_loss(state, lost, &observations.unusable_targets(state));
     let mut findings = Findings::default();
+    for finding in present.iter().filter(|finding| finding.code == Code::PingMisdirected) {
+        findings.add(finding.clone());
+    }
     let mut assessor = Assessor::new(state, observations, &plans, &mut findings);
     let lost = Vec::from_iter(lost.iter().filter_map(|id| state.host(id)));
     for host in &lost {
