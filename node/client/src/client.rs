@@ -312,6 +312,10 @@ impl Client {
                     tracing::debug!(%error, "the next command shows the renewed certificate");
                 }
             }
+            // The cluster has a finding for that.
+            Err(error) if !present.validity().has_begun(SystemTime::now()) => {
+                tracing::debug!(%error, "this machine's clock is behind the beginning of your certificate");
+            }
             Err(error) => tracing::warn!(until, %error, "your certificate could not be renewed"),
         }
     }
