@@ -163,6 +163,8 @@ impl Writer<'_> {
             // After a cold start, a refused agent with a host's name prevents that host's fence (rule 79).
             if let Some(host) = copied {
                 self.after(0, &format!("host {host} copy-stops"));
+                // If both fell silent together, only a person could tell whose power is off (rule 80).
+                self.now = self.now + Millis(10_000);
             }
             self.lose_a_host_for_good();
         }

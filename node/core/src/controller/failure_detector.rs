@@ -212,7 +212,11 @@ impl<E: Environment> FailureDetector<E> {
         for request in judged.network {
             self.network_probes.push(network::probe(self.shared.probes.clone(), request).boxed());
         }
-        let old_addresses = self.shared.local().identities.due_probes(now);
+        let old_addresses = {
+            let local = &mut *self.shared.local();
+            local.identities.settle(&local.view);
+            local.identities.due_probes(now)
+        };
         for (host, address) in old_addresses {
             self.old_address_probes.push(identity::probe(self.shared.probes.clone(), host, address).boxed());
         }

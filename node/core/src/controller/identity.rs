@@ -8,7 +8,11 @@
 //! | its system UUID is not the host's | another machine |
 //! | the boot before still sends heartbeats, or writes storage heartbeats | a second machine |
 //! | it has ever been heard side by side with the boot before | a second machine |
+//! | it comes from the address of such a copy | a second machine |
 //! | it has another address, and the old one has not stopped answering | a second machine |
+//!
+//! A copy that boots first may be taken for the host. Then the host's BMC switches the machine that is refused. So a name
+//! that two machines have is *contested*, and its Off is a proof only if the refused machine is heard afterwards.
 //!
 //! Invariant: a new boot id proves nothing while the boot before shows life (rule 80 in deploy/docs/safety.md).
 
@@ -34,6 +38,9 @@ const SHOWN_AFTER: Millis = Millis(8000);
 
 /// A refusal is over when its agent has not been back for this long.
 const REFUSAL_LIFE: Millis = Millis(15_000);
+
+/// A name is no longer contested once its host has outlived the second machine by this time.
+const OUTLIVED: Millis = Millis(3000);
 
 /// Most refusals that are remembered. Only holders of a certificate cause one.
 const REFUSALS_MAX: usize = 1024;
@@ -87,6 +94,10 @@ pub struct KnownMachines {
     pub addresses: BTreeMap<HostId, IpAddr>,
     /// The boots that have run beside another boot of their host.
     pub copies: BTreeSet<(HostId, BootId)>,
+    /// The addresses that those boots had.
+    pub copy_addresses: BTreeSet<(HostId, IpAddr)>,
+    /// The hosts that have not outlived a second machine with their name.
+    pub contested: BTreeSet<HostId>,
 }
 
 /// What one controller knows about the machines behind hosts' names.
@@ -100,6 +111,10 @@ pub(crate) struct Identities {
     claims: BTreeMap<(HostId, BootId), Millis>,
     /// The boots that have run beside another boot of their host. No later silence makes one of them that host.
     copies: BTreeSet<(HostId, BootId)>,
+    /// Where those boots were, so that a copy stays one when it reboots.
+    copy_addresses: BTreeSet<(HostId, IpAddr)>,
+    /// The contested hosts, each with the time at which its second machine was last heard.
+    contested: BTreeMap<HostId, Millis>,
     /// All addresses of each host, as the agent that counts has reported them.
     own_addresses: BTreeMap<HostId, BTreeSet<IpAddr>>,
 }
@@ -134,7 +149,15 @@ impl Identities {
         if last.is_some_and(|last| last.boot == boot) {
             return None;
         }
+        let other_address = claimant.address.filter(|address| Some(*address) != known_address);
+        let place = other_address.map(|address| (host.id.clone(), address));
         if self.is_copy((host.id.clone(), boot), last.map(|last| last.at), now) {
+            if self.copy_addresses.len() < REFUSALS_MAX {
+                self.copy_addresses.extend(place);
+            }
+            return Some(AgentRefusal::SecondMachine(known_address));
+        }
+        if place.is_some_and(|place| self.copy_addresses.contains(&place)) {
             return Some(AgentRefusal::SecondMachine(known_address));
         }
         let settings = state.settings();
@@ -215,9 +238,31 @@ impl Identities {
         let key = (agent.host, agent.address);
         if let Some(refusal) = self.refusals.get_mut(&key) {
             (refusal.why, refusal.last) = (agent.why, now);
+            if matches!(refusal.why, AgentRefusal::SecondMachine(_)) && refusal.is_shown(now) {
+                self.contested.insert(key.0, now);
+            }
         } else if self.refusals.len() < REFUSALS_MAX {
             self.refusals.insert(key, Refusal { why: agent.why, since: now, last: now });
         }
+    }
+
+    /// Returns when the second machine of a contested host was last heard.
+    pub(crate) fn contested_at(&self, host: &HostId) -> Option<Millis> {
+        self.contested.get(host).copied()
+    }
+
+    /// Ends the contests of the hosts that have outlived their second machine.
+    pub(crate) fn settle(&mut self, view: &View) {
+        self.contested.retain(|host, second_heard_at| {
+            let beat = view.hosts.get(host).and_then(|observed| observed.heartbeat);
+            beat.is_none_or(|beat| beat.at - *second_heard_at <= OUTLIVED)
+        });
+    }
+
+    /// Takes an operator's word that the machine which has a host's name now is that host.
+    pub(crate) fn forget_copies(&mut self, host: &HostId) {
+        self.copies.retain(|(name, _)| name != host);
+        self.copy_addresses.retain(|(name, _)| name != host);
     }
 
     /// Notes that the heartbeats of a connection count.
@@ -234,7 +279,8 @@ impl Identities {
 
     pub(crate) fn forget(&mut self, host: &HostId) {
         self.claimed_machines.remove(host);
-        self.copies.retain(|(name, _)| name != host);
+        self.forget_copies(host);
+        self.contested.remove(host);
         self.own_addresses.remove(host);
     }
 
@@ -327,21 +373,30 @@ impl<E: Environment> Controller<E> {
     /// Returns what [`Self::remember_machines`] needs after a restart.
     pub fn known_machines(&self) -> KnownMachines {
         let local = self.shared.local();
-        KnownMachines { addresses: local.addresses.clone(), copies: local.identities.copies.clone() }
+        KnownMachines {
+            addresses: local.addresses.clone(),
+            copies: local.identities.copies.clone(),
+            copy_addresses: local.identities.copy_addresses.clone(),
+            contested: local.identities.contested.keys().cloned().collect(),
+        }
     }
 
     /// Takes what an earlier process of this controller knew. It comes before the first session.
     pub fn remember_machines(&self, known: KnownMachines) {
+        let now = self.shared.clock.now();
         let mut local = self.shared.local();
         local.addresses = known.addresses;
         local.identities.copies = known.copies;
+        local.identities.copy_addresses = known.copy_addresses;
+        local.identities.contested = known.contested.into_iter().map(|host| (host, now)).collect();
     }
 
     /// Returns what the connections of agents have shown.
     pub fn connection_facts(&self) -> ConnectionFacts {
         let now = self.shared.clock.now();
         self.shared.replica.read(|state| {
-            let identities = &self.shared.local().identities;
+            let local = self.shared.local();
+            let identities = &local.identities;
             let mut facts = ConnectionFacts::default();
             for ((host, address), refusal) in identities.refusals.iter().filter(|(_, refusal)| refusal.is_shown(now)) {
                 if refusal.why != AgentRefusal::UnknownHost || state.host(host).is_none() {
@@ -350,6 +405,15 @@ impl<E: Environment> Controller<E> {
                         address: *address,
                         why: refusal.why.clone(),
                     });
+                }
+            }
+            for (host, second_heard_at) in &identities.contested {
+                let is_being_fenced =
+                    state.host(host).is_some_and(|host| matches!(host.state, HostState::Fencing { .. }));
+                if is_being_fenced && now - *second_heard_at > OUTLIVED {
+                    facts.refused.retain(|agent| agent.host != *host);
+                    let address = local.addresses.get(host).copied();
+                    facts.refused.push(RefusedAgent { host: host.clone(), address, why: AgentRefusal::Contested });
                 }
             }
             let look_up = |name: &str| self.shared.probes.last_addresses(name);

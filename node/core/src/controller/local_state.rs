@@ -333,6 +333,7 @@ impl LocalState {
     pub(crate) fn forget(&mut self, event: &Event) {
         if let Event::HostEnrolled { host, .. } | Event::HostReleased { host } = event {
             self.probes.remove(host);
+            self.identities.forget_copies(host);
         } else if let Event::HostChanged { host, what: HostEvent::Removed } = event {
             self.view.hosts.remove(host);
             self.view.hypervisors_down.remove(host);

@@ -48,6 +48,27 @@ fn a_copy_of_a_living_host_is_one_alarm_and_is_never_taken_for_its_reboot() {
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
+fn an_off_proves_nothing_if_the_second_machine_falls_silent_with_the_host() {
+    let site = Site::armed();
+    site.start_writer("db", &file_disk(&site.image("db")));
+    site.turns_green();
+    let copy = start_copy_of_host2(&site);
+    site.says("finding list", "two machines have the name host2");
+
+    site.host(2).freeze_command().unwrap();
+    site.sh(3, &format!("kill -KILL {copy}"));
+    site.host(2).power_off().unwrap();
+    site.says("finding list", "its fencing device may switch the wrong one");
+    site.says("host show host2", "still running");
+    assert_eq!([site.output(1, "db"), site.output(3, "db")], ["", ""]);
+
+    site.run("host confirm-dead host2 --reason checked --yes");
+    let host = site.runs_on("db", &[1, 3]);
+    site.writes(host, "db", '2');
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_ping_address_of_another_machine_is_an_alarm_before_any_failure_and_is_named_when_it_blocks_a_fence() {
     let site = Site::armed();
     site.start_writer("db", &file_disk(&site.image("db")));
@@ -56,6 +77,7 @@ fn a_ping_address_of_another_machine_is_an_alarm_before_any_failure_and_is_named
     site.run(&format!("host set host2 --ping {gateway}"));
     until(|| site.attempt("status --check"), |(code, said)| *code == 4 && said.contains("but none would be recovered"));
     has(&site.run("finding list"), "ping_misdirected");
+    has(&site.attempt("whatif host2").1, &format!("pinged at {gateway}"));
 
     site.host(2).power_off().unwrap();
     site.doctor_says(&format!("{gateway} answers pings, but the host's agent did not have that address"));

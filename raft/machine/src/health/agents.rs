@@ -39,6 +39,8 @@ pub struct RefusedAgent {
 pub enum AgentRefusal {
     /// The machine that had its name before still shows life, at this address.
     SecondMachine(Option<IpAddr>),
+    /// It was the one that counted of two machines with one name. Both are silent, so an Off may be that of the other.
+    Contested,
     /// It runs on this machine, and the host is known as another one.
     OtherMachine(SystemUuid),
     /// Its certificate is valid, and the log has no such host.
@@ -55,7 +57,8 @@ pub(super) fn check(state: &State, facts: &ConnectionFacts, findings: &mut Findi
     }
     for (host, address) in &facts.foreign_pings {
         if let Some(host) = state.host(host) {
-            findings.add(misdirected_ping(host, address, "not among the addresses that its agent reports"));
+            let finding = misdirected_ping(host, address, "not among the addresses that its agent reports");
+            findings.add(finding.blocking_arming());
         }
     }
     if let Some((id, early_by)) = facts.early_clock {
@@ -80,44 +83,55 @@ fn refused(state: &State, agent: &RefusedAgent) -> Finding {
     let RefusedAgent { host, address, why } = agent;
     let finding = |text: String| Finding::new(Code::AgentRefused, Subject::Host(host.clone()), text);
     let there = at(*address);
+    let is_fenced = state.host(host).is_some_and(|host| matches!(host.state, HostState::Fenced { .. }));
+    let rejoin = format!(
+        "Run 'quorumfence token create --role agent'. Then stop the agent on {host}, run 'quorumfence agent join --again \
+         --host {host} --controller HOST:PORT --token TOKEN' there, and start it again."
+    );
     match why {
-        AgentRefusal::SecondMachine(first) => finding(format!(
-            "two machines have the name {host}: the first {}, and a second {there}",
-            at(*first)
-        ))
-        .advise(
-            "Stop the agent on the copy, and give that machine a name of its own with 'quorumfence agent join'. If the \
-             host has moved, and its old address belongs to another machine or has no route, run {}.",
-            [Op::Fence.with("--reason moved")],
-        ),
-        AgentRefusal::OtherMachine(machine) => {
-            let finding =
-                finding(format!("an agent {there} has the name {host}, but runs on another machine, {machine}"));
-            if state.host(host).is_some_and(|host| matches!(host.state, HostState::Fenced { .. })) {
-                let advice =
-                    "If its mainboard was replaced and the old one stays off, run {}. If it is a copy, stop its agent.";
-                finding.advise(advice, [enrol_again(state.host(host))])
-            } else {
-                let advice = "If it is a copy, stop its agent. If the mainboard was replaced, wait until the host is fenced, \
-                              and then run {}.";
-                finding.advise(advice, [enrol_again(state.host(host))])
+        AgentRefusal::SecondMachine(first) => {
+            let text = format!("two machines have the name {host}: the first {}, and a second {there}", at(*first));
+            if is_fenced {
+                let advice = "If the second is the host itself, run {}. If it is a copy, power it off.";
+                return finding(text).advise(advice, [enrol_again(state.host(host))]);
             }
+            let advice = "Find out which is the copy, and power it off: stopping its agent would leave its guests running. \
+                          If there is no copy, and the host has only moved to another address, run {}.";
+            finding(text).advise(advice, [Op::Fence.with("--reason moved")])
+        }
+        AgentRefusal::Contested => {
+            let text = format!(
+                "two machines had the name {host}, and its fencing device may switch the wrong one; the machine {there} \
+                 may still run its guests"
+            );
+            let advice = "Make sure that this machine is off, or runs none of them. Then run {}.";
+            finding(text).advise(advice, [Op::ConfirmDead.with("--reason checked")])
+        }
+        AgentRefusal::OtherMachine(machine) => {
+            let advice = if is_fenced {
+                "If its mainboard was replaced and the old one stays off, run {}. If it is a copy, stop its agent."
+            } else {
+                "If it is a copy, stop its agent. If the mainboard was replaced, keep the new one off until the host is \
+                 fenced or confirmed dead, and then run {}."
+            };
+            finding(format!("an agent {there} has the name {host}, but runs on another machine, {machine}"))
+                .advise(advice, [enrol_again(state.host(host))])
         }
         AgentRefusal::UnknownHost => {
             let steps = format!(
-                "Run 'quorumfence agent join --again' there with a new token. If it runs no guests and is not to be a \
-                 member, run 'quorumfence finding accept agent_refused {host}'."
+                "{rejoin} If it runs no guests and is not to be a member, run 'quorumfence finding accept agent_refused \
+                 {host}' instead."
             );
             finding(format!("{host} {there} has a valid certificate, but the cluster does not know that host"))
                 .meaning("After a restore, it may be running guests that the cluster takes for down.")
                 .detail(&steps)
         }
-        AgentRefusal::Handshake(words) => finding(format!("the agent of {host} {there} cannot connect: {words}")).advise(
-            "Check that host's clock. If it is right, give the agent a new certificate with 'quorumfence agent join --again'.",
-            [],
-        ),
+        AgentRefusal::Handshake(words) => finding(format!("the agent of {host} {there} cannot connect: {words}"))
+            .advise("Check that host's clock. If it is right, the agent needs a new certificate.", [])
+            .detail(&rejoin),
         AgentRefusal::Certificate(words) => finding(format!("the agent of {host} {there} is refused: {words}"))
-            .advise("Give it a new certificate with 'quorumfence agent join --again', or stop it.", [])
+            .advise("Give it a new certificate, or stop it.", [])
+            .detail(&rejoin)
             // The agent of a host that was removed may well run on.
             .note_unless(state.host(host).is_some_and(|host| host.enrolment.is_some())),
     }

@@ -71,6 +71,23 @@ pub(super) async fn still_runs<E: Environment>(shared: &Arc<Shared<E>>, host: &H
     shows_life(shared, host).await
         || answers_after_an_order(shared, host).await
         || bmc_reads_on(shared, host, level).await
+        || may_be_second_machine(shared, host).await
+}
+
+/// Returns whether an Off may be that of a second machine with the host's name (rule 80 in deploy/docs/safety.md).
+async fn may_be_second_machine<E: Environment>(shared: &Shared<E>, host: &HostId) -> bool {
+    let patience = shared.replica.read(|state| state.settings().suspect_after);
+    let in_transit_until = shared.clock.now() + IN_TRANSIT_MAX;
+    loop {
+        let Some(heard_at) = shared.local().identities.contested_at(host) else { return false };
+        if heard_at > in_transit_until {
+            return false;
+        }
+        if shared.clock.now() - in_transit_until > patience {
+            return true;
+        }
+        E::Runtime::sleep(LIFE_POLL.into()).await;
+    }
 }
 
 /// Returns whether a BMC that names the host's machine contradicts a level's Off (rule 51 in deploy/docs/safety.md).

@@ -103,6 +103,33 @@ fn only_a_present_claim_of_another_host_takes_an_address_over() {
 }
 
 #[test]
+fn a_copy_stays_one_when_it_reboots_until_the_host_is_enrolled_again() {
+    let mut site = Site::new();
+    let copy = Claimant { own_addresses: [OLD.into()].into(), ..at([192, 0, 2, 9]) };
+    assert!(!site.counts(2, &copy, 100_100));
+    site.view.heard(&host("a"), boot(1), Millis(110_000), Millis(1000));
+    assert!(!site.counts(2, &copy, 110_100));
+    assert!(!site.counts(3, &copy, 500_000));
+    site.identities.forget_copies(&host("a"));
+    assert!(site.counts(3, &copy, 500_000));
+}
+
+#[test]
+fn a_name_is_contested_until_its_host_has_outlived_the_second_machine() {
+    let mut site = Site::new();
+    let second = RefusedAgent { host: host("a"), address: None, why: AgentRefusal::SecondMachine(None) };
+    for (now, contested_at) in [(100_000, None), (103_000, None), (108_000, Some(Millis(108_000)))] {
+        site.identities.refuse(second.clone(), Millis(now));
+        assert_eq!(site.identities.contested_at(&host("a")), contested_at);
+    }
+    for (heard_at, is_contested) in [(109_000, true), (112_000, false)] {
+        site.view.heard(&host("a"), boot(1), Millis(heard_at), Millis(1000));
+        site.identities.settle(&site.view);
+        assert_eq!(site.identities.contested_at(&host("a")).is_some(), is_contested);
+    }
+}
+
+#[test]
 fn a_name_is_foreign_if_it_leads_to_another_machine() {
     let mut site = Site::new();
     site.identities.note_addresses(&host("a"), &Claimant { own_addresses: [OLD.into()].into(), ..at(OLD) });

@@ -22,15 +22,20 @@ const FILE: &str = "machines.json";
 const INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 struct Saved {
     addresses: BTreeMap<HostId, IpAddr>,
     copies: BTreeSet<(HostId, BootId)>,
+    copy_addresses: BTreeSet<(HostId, IpAddr)>,
+    contested: BTreeSet<HostId>,
 }
 
 /// Tells a controller what its last process knew. This comes before the first agent connects.
 pub(super) fn restore<E: Environment>(controller: &Controller<E>, data_dir: &Path) {
     match notes::load(&data_dir.join(FILE)) {
-        Ok(Saved { addresses, copies }) => controller.remember_machines(KnownMachines { addresses, copies }),
+        Ok(Saved { addresses, copies, copy_addresses, contested }) => {
+            controller.remember_machines(KnownMachines { addresses, copies, copy_addresses, contested })
+        }
         Err(error) => tracing::warn!(FILE, %error, "cannot read which machines the hosts were; it is learnt anew"),
     }
 }
@@ -45,8 +50,8 @@ pub(super) async fn follow<E: Environment>(controller: Controller<E>, data_dir: 
         if known == saved {
             continue;
         }
-        let KnownMachines { addresses, copies } = known.clone();
-        let result = notes::save(data_dir.join(FILE), Saved { addresses, copies }).await;
+        let KnownMachines { addresses, copies, copy_addresses, contested } = known.clone();
+        let result = notes::save(data_dir.join(FILE), Saved { addresses, copies, copy_addresses, contested }).await;
         match &result {
             Ok(()) => saved = known,
             Err(error) if !has_warned => tracing::warn!(FILE, %error, "cannot save which machines the hosts are"),
