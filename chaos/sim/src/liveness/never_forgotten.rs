@@ -191,7 +191,10 @@ impl NeverForgotten {
     #[expect(clippy::wildcard_enum_match_arm, reason = "most faults say nothing about intent")]
     fn take_fault(&mut self, fault: Fault, at: Millis) {
         match fault {
-            Fault::Lifecycle(host, HostAction::Repaired) => self.forget_writes_on(&host),
+            // A host has one defect at a time, so another one brings its mount back.
+            Fault::Lifecycle(host, HostAction::Repaired | HostAction::LosesBridge | HostAction::DiskFills) => {
+                self.forget_writes_on(&host);
+            }
             Fault::Instance(_, OperatorAction::Start(_)) => self.started_by_hand = Some(at),
             Fault::Instance(_, OperatorAction::Defined(GuestStep::RequestStart)) if self.is_nova => {
                 self.started_by_hand = Some(at);

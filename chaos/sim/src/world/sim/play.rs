@@ -159,7 +159,9 @@ fn stage(what: &Run, guilt: Option<Guilt>, version: Version) -> anyhow::Result<E
         if let Some(guilt) = guilt {
             sim.be_guilty(guilt).await;
         }
-        let (script, declined) = sim.chaos(&what).await;
+        let (played, declined) = sim.chaos(&what).await;
+        // A script that is cut off before its check of the status would be replayed without lasting faults.
+        let script = if sim.has_lasting_faults { what.script.clone().unwrap_or(played) } else { played };
         clients.send_home();
         sim.usual = Some(what.shape.policy().0);
         if sim.record.broken().is_none() && !what.shape.forecast && !sim.has_lasting_faults {
