@@ -4,19 +4,19 @@
 //! so a retry after a timeout applies it at most once.
 
 mod delegation;
+mod renewing;
 mod unknown_outcome;
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumfence_machine::{ControllerId, RequestId};
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::operator::{Context, controller_of_operator};
-use quorumfence_proto::pb::join_client::JoinClient;
 use quorumfence_proto::status::{self, Detail};
 use quorumfence_proto::{convert, pb};
 use tokio::time::{Instant, sleep, timeout};
@@ -288,44 +288,6 @@ impl Client {
     pub fn among<'a>(&self, peers: impl Iterator<Item = &'a pb::Peer>) -> Self {
         let controllers = peers.map(|peer| (ControllerId(peer.id), peer.address.clone())).collect();
         Self::new(Context { controllers, ..self.context.clone() }, self.path.clone(), self.limit)
-    }
-
-    /// Renews the operator's certificate if due. The call itself succeeded, so a failure is only logged.
-    async fn renew(&mut self, target: &Target) {
-        let present = self.context.identity.clone();
-        let is_time = match self.renewal {
-            Renewal::WhenDue => present.validity().is_due(SystemTime::now()),
-            Renewal::Now => true,
-            Renewal::Tried => false,
-        };
-        let Some(channel) = self.channel(target).filter(|_| is_time && self.on_behalf.is_own()) else { return };
-        self.renewal = Renewal::Tried;
-        let until = present.validity().until();
-        match renewal::request_certificate(&present, channel).await {
-            Ok(next) => {
-                let is_of_another = next.authority_pem() != present.authority_pem();
-                self.context.identity = next;
-                if !self.save_context() && is_of_another {
-                    // Presenting it would complete the renewal and lock out the certificate on disk.
-                    self.context.identity = present;
-                } else if let Err(error) = self.present_certificate(target).await {
-                    tracing::debug!(%error, "the next command shows the renewed certificate");
-                }
-            }
-            // The cluster has a finding for that.
-            Err(error) if !present.validity().has_begun(SystemTime::now()) => {
-                tracing::debug!(%error, "this machine's clock is behind the beginning of your certificate");
-            }
-            Err(error) => tracing::warn!(until, %error, "your certificate could not be renewed"),
-        }
-    }
-
-    /// Switches to the renewed certificate and presents it: the old CA cannot be retired before that.
-    async fn present_certificate(&mut self, target: &Target) -> Result<(), renewal::RenewalError> {
-        self.channels = Arc::default();
-        let channel = connect_as(&self.context.identity, target.id, &target.address, CONNECT_TIMEOUT).await?;
-        timeout(CONNECT_TIMEOUT, JoinClient::new(channel).authority(pb::AuthorityRequest {})).await??;
-        Ok(())
     }
 
     /// Returns whether the context was written.
