@@ -278,13 +278,17 @@ fn a_host_that_was_last_heard_during_a_migration_has_newer_disks_unless_they_are
 #[test]
 fn the_disks_of_an_earlier_stay_on_a_dead_target_call_a_person_and_stop_no_start() {
     let mut rig = site_on_base();
-    send(&mut rig, 2, on_disk(2, Running, "base"));
-    send(&mut rig, 1, on_disk(1, InstanceState::Migrated, "base"));
+    recover(&mut rig);
+    send(&mut rig, 1, on_disk(11, Stopped, "base"));
+    rig.clock += 600_000;
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
+    rig.ok(Change::HostAdmit { host: host(1), boot: boot(11) });
     send(&mut rig, 2, on_disk(2, Running, "overlay"));
     let fence = rig.fence(2);
-    assign(&mut rig, fence, 1);
-    rig.fence(1);
-    send(&mut rig, 1, on_disk(11, Stopped, "base"));
+    let to = Destination::Host { host: host(1), boot: boot(11) };
+    rig.ok(Change::RecoveryPlan { token: fence, moves: vec![Move { instance: instance(1), to }] });
+    let fence = rig.fence(1);
+    send(&mut rig, 1, on_disk(21, Stopped, "base"));
     assert_eq!(other_paths(&rig, 1), Some([disk("base").path].into()));
 
     assign(&mut rig, fence, 3);
