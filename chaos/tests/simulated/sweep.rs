@@ -186,13 +186,19 @@ fn a_task_stands_at_every_stall_point() {
 #[test]
 fn what_was_broken_once_stays_mended() {
     let cases = fs::read_dir(std::env::current_dir().expect("tests run in their package").join("seeds")).unwrap();
-    let mut played = 0;
-    for path in cases.map(|case| case.unwrap().path()).filter(|path| path.is_file()) {
-        let (held, said) = chaos(&["replay", path.to_str().unwrap()]);
-        assert!(held, "{}: {said}", path.display());
-        played += 1;
-    }
-    assert!(played > 0, "there are cases");
+    let cases = Vec::from_iter(cases.map(|case| case.unwrap().path()).filter(|path| path.is_file()));
+    assert!(!cases.is_empty(), "there are cases");
+    let cores = std::thread::available_parallelism().unwrap().get();
+    std::thread::scope(|scope| {
+        for share in cases.chunks(cases.len().div_ceil(cores)) {
+            scope.spawn(move || {
+                for path in share {
+                    let (held, said) = chaos(&["replay", path.to_str().unwrap()]);
+                    assert!(held, "{}: {said}", path.display());
+                }
+            });
+        }
+    });
 }
 
 #[test]
