@@ -132,6 +132,12 @@ impl Sim {
         self.pending.stops.entry(host.clone()).or_insert(Stopping { until, boot, then });
     }
 
+    /// Returns whether a host's shutdown has begun, whatever its agent has said since.
+    pub(super) fn is_shutting_down(&self, host: &HostId) -> bool {
+        let stop = self.pending.stops.get(host);
+        stop.is_some_and(|stop| matches!(stop.then, AfterStop::PowerOff | AfterStop::SoftReboot | AfterStop::Reboot))
+    }
+
     fn finish_stop(&mut self, host: &HostId, stop: &Stopping) {
         if self.running_boot(host) != Some(stop.boot) {
             return;

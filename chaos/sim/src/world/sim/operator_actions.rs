@@ -39,7 +39,10 @@ impl Sim {
             }
             OperatorAction::End if self.nova.is_some() => self.crash_guest(domain.instance),
             OperatorAction::End => {
-                self.record.expect_stop_report(domain.instance);
+                // Nothing tells a stop by hand from the stop that a host's shutdown makes.
+                if !self.laboratory().runs_on(domain.instance).iter().any(|host| self.is_shutting_down(host)) {
+                    self.record.expect_stop_report(domain.instance);
+                }
                 self.laboratory().end_instance(domain.instance);
             }
             OperatorAction::Start(_) | OperatorAction::Migrate(_) => {
