@@ -59,10 +59,10 @@ fn an_off_proves_nothing_if_the_second_machine_falls_silent_with_the_host() {
     site.sh(3, &format!("kill -KILL {copy}"));
     site.host(2).power_off().unwrap();
     site.says("finding list", "its fencing device may switch the wrong one");
-    site.says("host show host2", "still running");
+    site.says("host show host2", "no fencing level proved it off");
     assert_eq!([site.output(1, "db"), site.output(3, "db")], ["", ""]);
 
-    site.run("host confirm-dead host2 --reason checked --yes");
+    site.run("host confirm-dead host2 --reason checked");
     let host = site.runs_on("db", &[1, 3]);
     site.writes(host, "db", '2');
 }
