@@ -46,7 +46,7 @@ impl<E: Environment> Digests for Replica<E> {
         &self,
         request: tonic::Request<pb::StoreQuestion>,
     ) -> Result<tonic::Response<pb::StoreReply>, Status> {
-        let reply = self.answer_store_question(sender(&request)?, request.into_inner());
+        let reply = self.answer_store_question(sender(&request)?, request.into_inner()).await;
         reply.map(tonic::Response::new).map_err(|error| status(&error))
     }
 }

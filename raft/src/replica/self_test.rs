@@ -73,7 +73,7 @@ impl<E: Environment> Replica<E> {
 
     /// Exchanges a large message with a member over a new connection. Returns how long that took, or why it failed.
     ///
-    /// Two tests of one member MUST NOT overlap.
+    /// Two tests of one member MUST NOT overlap, unless it is about to stop as an old copy.
     pub async fn check_link(&self, listed: &Peer) -> Result<Millis, String> {
         let known = self.locate(listed);
         let at_known = self.exchange(&known).await;

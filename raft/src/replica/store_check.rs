@@ -18,6 +18,9 @@ use crate::{Environment, HandleError, Peer, Runtime, Transport};
 /// The longest time for which a replica neither votes nor stands for election.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
+/// The longest time by which a link test may delay an answer. The member that asks waits for [`LINK_DEADLINE`].
+const LAST_TEST_MAX: Duration = Duration::from_secs(1);
+
 impl<E: Environment> Replica<E> {
     /// Keeps this replica out of elections from this call until the future ends. It stops if its store is an old copy.
     ///
@@ -66,7 +69,7 @@ impl<E: Environment> Replica<E> {
     }
 
     /// Tells a member whether it has started with less than it is known to have stored.
-    pub fn answer_store_question(
+    pub async fn answer_store_question(
         &self,
         from: ControllerId,
         question: pb::StoreQuestion,
@@ -75,6 +78,12 @@ impl<E: Environment> Replica<E> {
             return Err(HandleError::Stopped);
         }
         let has_gone_back = self.inner.peers.has_gone_back_in(from, question.run, question.index_at_start);
+        // An old copy stops at this answer, so only a test before it can tell the operator why that member is missing.
+        // The question alone does not show it: it may come from a copy that runs beside the member.
+        let listed = self.applied_members().peers.into_iter().find(|peer| peer.id == from);
+        if let Some(listed) = listed.filter(|_| has_gone_back) {
+            drop(E::Runtime::timeout(LAST_TEST_MAX, self.check_link(&listed).boxed()).await);
+        }
         Ok(pb::StoreReply { has_gone_back })
     }
 }
