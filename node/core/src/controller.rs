@@ -377,7 +377,7 @@ impl<E: Environment> Shared<E> {
             *followed = record.sequence;
             let message = record.message();
             let EventRecord { at, event, .. } = record;
-            self.local().forget(&event);
+            self.replica.read(|state| self.local().forget(state, &event));
             self.local().hasten(&event);
             // Only the leader measures detection time: a follower may apply the entry much later.
             if let Event::HostLost { host, .. } = &event

@@ -259,8 +259,15 @@ impl Identities {
         });
     }
 
-    /// Takes an operator's word that the machine which has a host's name now is that host.
-    pub(crate) fn forget_copies(&mut self, host: &HostId) {
+    /// Takes the enrolment of a fenced host as an operator's word that the machine which has its name now is that host.
+    /// Any other host may only be cut off, and an edit of its devices or its segment must not let its copy in.
+    pub(crate) fn enrolled(&mut self, host: &Host) {
+        if matches!(host.state, HostState::Fenced { .. }) {
+            self.forget_copies(&host.id);
+        }
+    }
+
+    fn forget_copies(&mut self, host: &HostId) {
         self.copies.retain(|(name, _)| name != host);
         self.copy_addresses.retain(|(name, _)| name != host);
     }

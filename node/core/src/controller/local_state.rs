@@ -330,10 +330,12 @@ impl LocalState {
     }
 
     /// Drops what an event has made obsolete.
-    pub(crate) fn forget(&mut self, event: &Event) {
+    pub(crate) fn forget(&mut self, state: &State, event: &Event) {
         if let Event::HostEnrolled { host, .. } | Event::HostReleased { host } = event {
             self.probes.remove(host);
-            self.identities.forget_copies(host);
+            if let Some(host) = state.host(host) {
+                self.identities.enrolled(host);
+            }
         } else if let Event::HostChanged { host, what: HostEvent::Removed } = event {
             self.view.hosts.remove(host);
             self.view.hypervisors_down.remove(host);

@@ -103,14 +103,18 @@ fn only_a_present_claim_of_another_host_takes_an_address_over() {
 }
 
 #[test]
-fn a_copy_stays_one_when_it_reboots_until_the_host_is_enrolled_again() {
+fn a_copy_stays_one_when_it_reboots_until_the_fenced_host_is_enrolled_again() {
     let mut site = Site::new();
     let copy = Claimant { own_addresses: [OLD.into()].into(), ..at([192, 0, 2, 9]) };
     assert!(!site.counts(2, &copy, 100_100));
     site.view.heard(&host("a"), boot(1), Millis(110_000), Millis(1000));
     assert!(!site.counts(2, &copy, 110_100));
     assert!(!site.counts(3, &copy, 500_000));
-    site.identities.forget_copies(&host("a"));
+    let mut original = site.log.state.host(&host("a")).unwrap().clone();
+    site.identities.enrolled(&original);
+    assert!(!site.counts(3, &copy, 500_000));
+    original.state = HostState::Fenced { token: quorumfence_machine::Token(site.log.last()) };
+    site.identities.enrolled(&original);
     assert!(site.counts(3, &copy, 500_000));
 }
 
