@@ -97,7 +97,11 @@ impl Transport for SimTransport {
             let network = Arc::clone(&self.network);
             async move {
                 let station = network.station(to)?;
-                station.node.spawn(async move { station.replica.answer_store_question(from, question).await }).await.ok()
+                station
+                    .node
+                    .spawn(async move { station.replica.answer_store_question(from, question).await })
+                    .await
+                    .ok()
             }
         };
         let answer = self.network.ask(errand, deadline, serve).await.ok_or(CallError::TimedOut)?;
