@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use quorumfence_machine::{Added, GuestDetails, GuestFile, InstanceState, RecordFacts, RecordOrigin, StateKind, Store};
+use quorumfence_machine::{Added, GuestDetails, GuestFile, InstanceState, RecordFacts, RecordOrigin, StateKind};
 use roxmltree::Node;
 use sha2::{Digest, Sha256};
 
@@ -95,8 +95,11 @@ pub(super) fn describe_with<E: From<Error>>(
     if has_record && !text.is_empty() {
         add_record(&mut details, &record, live, host, protection.enabled)?;
     } else if let Some(live) = live.filter(|live| is_novas(*live)) {
-        let disks = Needs::of(live, &guest, host).network_disks.into_iter();
-        *details.network_disks = disks.filter(|disk| matches!(disk.store, Store::Ceph(_))).collect();
+        // Ceph's blocklist stops a server only if it writes nowhere else, so its other disks and devices count too.
+        let Needs { network_disks, files, .. } = Needs::of(live, &guest, host);
+        *details.network_disks = Vec::from_iter(network_disks);
+        details.files =
+            files.into_iter().filter(|file| matches!(file.kind, StateKind::Disk | StateKind::Device)).collect();
     }
     Ok(Domain {
         instance: guest.instance,

@@ -164,6 +164,35 @@ fn the_rbd_images_of_a_running_server_of_nova_are_listed_without_a_tag() {
 }
 
 #[test]
+fn a_server_of_nova_that_also_writes_outside_ceph_is_known_as_that() {
+    use quorumfence_machine::{InstanceReport, ServerList};
+
+    let nova = "<metadata><n:instance xmlns:n='http://openstack.org/xmlns/libvirt/nova/1.1'/></metadata>";
+    let in_ceph = "<disk><source protocol='rbd' name='vms/db'/><target dev='vda'/></disk>";
+    for (other_disk, writes_outside) in [
+        ("", false),
+        ("<disk device='cdrom'><source file='/srv/disk.config'/><target dev='hda'/><readonly/></disk>", false),
+        ("<disk type='block'><source dev='/dev/sdx'/><target dev='vdb'/></disk>", true),
+        ("<disk type='file'><source file='/srv/volume-1'/><target dev='vdb'/></disk>", true),
+        ("<disk type='network'><source protocol='iscsi' name='iqn.a:b/1'/><target dev='vdb'/></disk>", true),
+    ] {
+        let server = xml(None, &format!("{nova}<devices>{in_ceph}{other_disk}</devices>"));
+        let domain = describe(&server, Some(&server), &host()).unwrap();
+        let row = InstanceReport {
+            id: domain.instance,
+            name: domain.name,
+            state: InstanceState::Running,
+            ha_enabled: false,
+            priority: 0,
+            memory_mib: domain.memory_mib,
+            definition: domain.definition.into(),
+            details: Added(Some(domain.details.into())),
+        };
+        assert_eq!(ServerList::of(&[row]).outside_ceph.contains(&domain.instance), writes_outside, "{other_disk}");
+    }
+}
+
+#[test]
 fn only_a_readable_opt_out_decides_against_protection() {
     let masakari = |value| xml(None, &format!("<metadata><HA_Enabled>{value}</HA_Enabled></metadata>"));
     for (definition, is_undecided) in [
