@@ -10,6 +10,7 @@ hooks=/etc/libvirt/hooks
 hook=$hooks/qemu.d/quorumfence
 packaged=/usr/libexec/quorumfence/qemu-hook
 loaded=/run/quorumfence-guard/loaded
+bundle=/var/lib/quorumfence-guard
 # libvirt ignores a reload until its drivers have started, so each attempt orders a new one.
 reload_attempts=30
 
@@ -59,6 +60,11 @@ umask 022
 exec 9<"$packaged"
 flock 9
 
+# A libvirt in a container runs a copy of the program, which must follow each upgrade.
+if [ -d "$bundle" ] && [ -x "$hook" ]; then
+    data_dir=$(sed -n "s/^data_dir='\(.*\)'\$/\1/p" "$hook")
+    exec quorumfence agent guard install --container --data-dir "${data_dir:-/var/lib/quorumfence-agent}"
+fi
 if is_packaged_hook && ! cmp --silent "$packaged" "$hook"; then
     install_hook
 fi
@@ -74,8 +80,11 @@ if [ ! -e "$loaded" ] && ! reload_daemon; then
 fi
 if [ ! -e "$hook" ]; then
     install_hook
-    if ! reload_daemon; then
-        echo "$daemon has not loaded Quorumfence's start guard; restart it." >&2
-        exit 1
-    fi
+elif [ ! -x "$hook" ]; then
+    exit 0
+fi
+# Only a reload makes the guard greet the agent, who may have a new release or a new directory.
+if ! reload_daemon; then
+    echo "$daemon has not loaded Quorumfence's start guard; restart it." >&2
+    exit 1
 fi

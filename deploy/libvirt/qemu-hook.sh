@@ -9,6 +9,8 @@ data_dir=/var/lib/quorumfence-agent
 
 case "${2:-}" in
 prepare | migrate | started | stopped) ;;
+# This call is the daemon hook's, with libvirt's process id on standard input.
+greet) exec timeout 20 "$program" agent guard hook "$data_dir" greet ;;
 *) exit 0 ;;
 esac
 # The agent writes its table once the cluster has been armed. This file stays when the package is removed.

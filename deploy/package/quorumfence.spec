@@ -90,6 +90,10 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
 fi
 
 %postun
+# Without its program the start guard lets every start pass. The directory stays, since a container may have mounted it.
+if [ "$1" = 0 ]; then
+    rm -rf /var/lib/quorumfence-guard/*
+fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
 fi

@@ -192,7 +192,7 @@ fn is_evacuated(known: &Ownership) -> bool {
 }
 
 /// Stops a server that was evacuated and runs here again, if Nova has it on another host. The start guard prevents such
-/// a copy, but libvirt in a container has no hook.
+/// a copy, but a host may lack it.
 async fn stop_second_copy<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) {
     let record = orders::guest_record(shared, instance).await.filter(|record| record.boot == shared.boot);
     if let Some(Location::Elsewhere(owner)) = record.map(|record| record.ownership.location) {

@@ -4,6 +4,7 @@
 //! that the agent keeps on disk. What it has to remember within one boot it keeps as small files below `/run`.
 
 mod disks;
+mod greeting;
 mod hook;
 mod server_names;
 #[cfg(test)]
@@ -79,8 +80,7 @@ impl GuardFiles {
 
     /// Returns whether libvirt runs the hook, or why that is unknown.
     pub(super) fn check(&self) -> Result<bool, String> {
-        // The daemon hook leaves this file when libvirt loads its hooks.
-        if !fs::exists(self.runtime().join("loaded")).map_err(|error| error.to_string())? {
+        if !self.is_greeted().map_err(|error| error.to_string())? {
             return Ok(false);
         }
         // On some distributions only root may look into /etc/libvirt.

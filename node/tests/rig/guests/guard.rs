@@ -64,6 +64,40 @@ fn a_live_migration_passes_and_its_source_stays_closed_also_without_an_agent() {
     site.refuses(3, "web", "it belongs to host1");
 }
 
+/// A mount namespace stands in for the container. It hides the host's program, and a library that only that needs.
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_libvirt_in_a_container_is_guarded_only_while_it_sees_the_hooks_the_program_and_the_agent() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.define(2, &site.sh(1, "virsh dumpxml --inactive web"));
+    let [data, bundle] = ["agent", "bundle"].map(|name| site.host(2).directory().join(name).display().to_string());
+    let install = format!("{PROGRAM} agent guard install --data-dir {data} --container {bundle} --output json");
+    has(&site.sh(2, &install), r#""changed": true"#);
+    has(&site.sh(2, &install), r#""changed": false"#);
+    let recreate_container = |without: &str| {
+        site.stop_libvirtd(2);
+        let hide_program = format!("mount --bind /dev/null {PROGRAM}");
+        let hide_libraries = format!(
+            "for file in $(ldd {PROGRAM} | grep -o '/[^ ]*librocksdb[^ ]*'); do mount --bind /dev/null $file; done"
+        );
+        let script = format!("{hide_libraries}; {hide_program}; mount -t tmpfs none {without}; libvirtd --daemon");
+        std::fs::write(site.shared("container.sh"), script).unwrap();
+        site.sh(2, &format!("unshare --mount sh -e {} >/dev/null 2>&1; virsh list", site.shared("container.sh")));
+    };
+    let lacks_guard = || site.attempt("status --check").1.contains("host2 has no start guard");
+    for without in [data.as_str(), &bundle, "/etc/libvirt/hooks"] {
+        recreate_container(without);
+        until(lacks_guard, |lacks| *lacks);
+        site.define(2, &guest("other", "").replace("enabled='true'", "enabled='false'"));
+        site.sh(2, "virsh start other; virsh destroy other; virsh undefine other");
+
+        recreate_container("/mnt");
+        until(lacks_guard, |lacks| !lacks);
+        site.refuses(2, "web", "it belongs to host1");
+    }
+}
+
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn a_broken_guard_kills_no_guest_and_holds_back_only_tagged_ones() {

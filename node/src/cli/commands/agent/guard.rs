@@ -1,8 +1,10 @@
 //! `quorumfence agent guard`: installs and overrides the start guard, and is what its hook script calls.
 
-use std::fs::{self, Permissions};
+mod bundle;
+mod install;
+
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::hypervisor::guard::{GuardFiles, Hook, OVERRIDE_LIFE};
@@ -15,9 +17,6 @@ use quorumfence_node_server::config;
 use serde::Serialize;
 
 use crate::cli::{Globals, paths};
-
-const QEMU_HOOK: &str = include_str!("../../../../../deploy/libvirt/qemu-hook.sh");
-const DAEMON_HOOK: &str = include_str!("../../../../../deploy/libvirt/daemon-hook.sh");
 
 const INSTALLED_HOOK: &str = "/etc/libvirt/hooks/qemu.d/quorumfence";
 
@@ -34,14 +33,7 @@ const INPUT_BYTES_MAX: u64 = 32 << 20;
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Write the hook scripts. The package has them for an agent in the default directory.
-    Install {
-        /// The agent's directory.
-        #[arg(long, value_name = "DIRECTORY", default_value = paths::AGENT_DIRECTORY)]
-        data_dir: PathBuf,
-        /// libvirt's directory of hooks.
-        #[arg(long, value_name = "DIRECTORY", default_value = "/etc/libvirt/hooks")]
-        hooks_dir: PathBuf,
-    },
+    Install(install::Args),
     /// Allow one start of a guest on this host, overriding the guard. Needs neither the agent nor a quorum.
     ///
     /// If the agent has set the guest's definition aside, this puts it back.
@@ -72,18 +64,7 @@ impl Verb {
     pub(super) fn run(self, globals: &Globals) -> Result<(), Failure> {
         let message = match self {
             Self::Hook { data_dir, phase } => return hook(&data_dir, &phase),
-            Self::Install { data_dir, hooks_dir } => {
-                if !data_dir.is_dir() {
-                    let why = format!(
-                        "{} is not a directory; --data-dir must name the one that 'quorumfence agent join' made",
-                        data_dir.display()
-                    );
-                    return Err(Failure::new(Exit::NotFound, why));
-                }
-                let hooks = hooks_dir.display();
-                install(&data_dir, &hooks_dir).map_err(|error| unwritten(&format!("the hooks in {hooks}"), &error))?;
-                format!("installed the start guard in {hooks}; 'systemctl reload libvirtd' loads it")
-            }
+            Self::Install(args) => return install::run(&args, globals),
             Self::Allow { guest } => allow(&guest)?,
         };
         let text = format!("{message}\n");
@@ -113,33 +94,20 @@ fn unwritten(what: &str, error: &io::Error) -> Failure {
     Failure::new(Exit::Failed, format!("cannot write {what}{advice}")).because(Some(error))
 }
 
-fn install(data_dir: &Path, hooks_dir: &Path) -> io::Result<()> {
-    let quoted = |path: PathBuf| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
-    let qemu_hook = QEMU_HOOK.replacen(paths::AGENT_DIRECTORY, &quoted(data_dir.canonicalize()?), 1).replacen(
-        "/usr/bin/quorumfence",
-        &quoted(std::env::current_exe()?),
-        1,
-    );
-    for (directory, script) in [("qemu.d", qemu_hook.as_str()), ("daemon.d", DAEMON_HOOK)] {
-        fs::create_dir_all(hooks_dir.join(directory))?;
-        // libvirt runs every executable file in those directories, so the script appears there whole.
-        let draft = hooks_dir.join(".quorumfence");
-        fs::write(&draft, script)?;
-        fs::set_permissions(&draft, Permissions::from_mode(0o755))?;
-        fs::rename(draft, hooks_dir.join(directory).join("quorumfence"))?;
-    }
-    Ok(())
-}
-
 /// The script tells a refusal from a failure by its exit code.
 fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let xml = input::text(io::stdin().lock(), INPUT_BYTES_MAX).map_err(|error| {
         Failure::new(Exit::Failed, "cannot read the guest's definition from standard input").because(Some(&error))
     })?;
+    let files = GuardFiles::new(data_dir);
+    if phase == "greet" {
+        let daemon = xml.trim().parse::<u32>().map_err(|error| failed(&error))?;
+        let copy = std::env::var_os(bundle::SCRIPT_VARIABLE).map(PathBuf::from);
+        return files.greet(daemon, copy.as_deref()).map_err(|error| failed(&error));
+    }
     let boot = quorumfence_node_server::daemon::agent::boot(Path::new(config::BOOT_ID_FILE))
         .map_err(|error| failed(&error))?;
-    let files = GuardFiles::new(data_dir);
     let host =
         AgentDirectory::open(data_dir).and_then(|directory| directory.description()).ok().map(|agent| agent.host);
     let hook = Hook::new(&files, boot, &xml).map_err(|error| failed(&error))?.on_host(host);

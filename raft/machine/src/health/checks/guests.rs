@@ -69,15 +69,17 @@ pub(super) fn check_host(state: &State, inputs: &Inputs, host: &Host, findings: 
 
 fn without_guard(state: &State, host: &Host, details: &HostDetails) -> Finding {
     let id = &host.id;
-    let not_loaded =
-        Finding::hint(Code::GuardNotLoaded, host, format!("libvirt has not loaded the start guard on {id}"));
-    let finding = if state.platform(id).is_nova() {
-        not_loaded.meaning(
-            "An old order can start an evacuated server there a second time. The agent stops that copy, after it has run \
-             for a moment. A libvirt in a container cannot have the guard.",
-        )
-    } else if details.unguarded.is_empty() {
-        not_loaded
+    let not_loaded = format!("libvirt has not loaded the start guard on {id}");
+    if state.platform(id).is_nova() {
+        let finding = Finding::new(Code::Unguarded, host, not_loaded)
+            .plural("compute hosts have no start guard")
+            .meaning("After a failure, an old order can start an evacuated server there, which then writes its disks twice.");
+        let advice = "If libvirt runs in a container, run {} there, and give the container the mounts that it names. \
+                      Otherwise run 'systemctl start quorumfence-guard'.";
+        return finding.advise(advice, [Op::InstallGuard.with("--container")]).after(RESTART_GRACE).blocking_arming();
+    }
+    let finding = if details.unguarded.is_empty() {
+        Finding::hint(Code::GuardNotLoaded, host, not_loaded)
     } else {
         // One command there would start a second copy.
         let guests = named(&Vec::from_iter(details.unguarded.iter().map(|guest| state.guest_name(guest))));
