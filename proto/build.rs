@@ -5,7 +5,8 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 22] = [
+    "fencing/v1/switches.proto",
     "fencing/v1/disks.proto",
     "fencing/v1/desired.proto",
     "fencing/v1/incident.proto",

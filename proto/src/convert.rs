@@ -48,6 +48,7 @@ mod settings;
 mod start_check;
 mod state_copy;
 mod store;
+mod switches;
 mod vote;
 
 use std::collections::BTreeMap;

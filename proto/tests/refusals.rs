@@ -109,6 +109,7 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::DesiredState(_)
         | Record::Definitions(_)
         | Record::SegmentDefinitions(_)
+        | Record::SegmentSwitches(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

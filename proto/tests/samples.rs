@@ -32,6 +32,7 @@ mod servers;
 mod services;
 mod state_copies;
 mod stores;
+mod switches;
 mod tags;
 mod targets;
 mod unfinished;

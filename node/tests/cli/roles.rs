@@ -78,6 +78,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/FindingList",
             "fencing.v1.Cluster/Forecasts",
             "fencing.v1.Guests/DefinitionOptions",
+            "fencing.v1.Guests/RecoverySwitches",
             "fencing.v1.Guests/DesiredStates",
             "fencing.v1.Cluster/HostDrainPlan",
             "fencing.v1.Cluster/HostList",

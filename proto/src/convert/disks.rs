@@ -12,6 +12,7 @@ use quorumfence_machine::{
 
 use super::guest::ids;
 use super::servers::bytes_of;
+use super::switches::{names_of, switches};
 use super::{Error, each, list, missing, name, required, sorted, sorted_map, uuid};
 use crate::pb;
 use crate::pb::host_definitions::departure::Comparison as Wire;
@@ -178,8 +179,15 @@ impl TryFrom<pb::DiskList> for DiskList {
 }
 
 impl From<DiskOrders> for pb::DiskOrders {
-    fn from(DiskOrders { list_digest, list_length, set_aside, moves_snapshots, report }: DiskOrders) -> Self {
-        Self { list_digest, list_length, set_aside: bytes_of(set_aside), moves_snapshots, report: Some(report.into()) }
+    fn from(DiskOrders { list_digest, list_length, set_aside, moves_snapshots, report, switches }: DiskOrders) -> Self {
+        Self {
+            list_digest,
+            list_length,
+            set_aside: bytes_of(set_aside),
+            moves_snapshots,
+            report: Some(report.into()),
+            switches: names_of(switches),
+        }
     }
 }
 
@@ -191,6 +199,7 @@ impl TryFrom<pb::DiskOrders> for DiskOrders {
             list_length: message.list_length,
             set_aside: ids(message.set_aside, "set_aside")?,
             moves_snapshots: message.moves_snapshots,
+            switches: switches(message.switches, "switches")?,
             report: required(message.report, "report")?,
         })
     }

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::definitions::DefinitionPatch;
+use quorumfence_machine::switches::SwitchPatch;
 use quorumfence_machine::{
     Added, EvacuationLimits, EvacuationLimitsPatch, GuestCheckTiming, Inheritable, LocationPolicy, Millis, OnByDefault,
     PolicyChange, PolicyEvent, PolicyField, SegmentPatch, SegmentPolicy,
 };
 
 use super::segment::platform;
+use super::switches::{names_of, switches};
 use super::{Error, byte, each, missing, name, number, optional, plain_enum, required, sorted};
 use crate::pb;
 
@@ -197,6 +199,13 @@ impl From<PolicyChange> for pb::PolicyChange {
                 Kind::Location(OfLocation { location: location.into(), patch: Some(patch.into()) })
             }
             PolicyChange::LocationDelete(location) => Kind::LocationDelete(location.into()),
+            PolicyChange::Switches { segment, patch: SwitchPatch { on, off } } => {
+                Kind::Switches(pb::SegmentSwitchesChange {
+                    segment: segment.into(),
+                    on: names_of(on),
+                    off: names_of(off),
+                })
+            }
             PolicyChange::Definitions { segment, patch: DefinitionPatch { set_aside, move_snapshots } } => {
                 Kind::Definitions(pb::SegmentDefinitionsChange { segment: segment.into(), set_aside, move_snapshots })
             }
@@ -220,6 +229,10 @@ impl TryFrom<pb::PolicyChange> for PolicyChange {
                 patch: patch.ok_or_else(|| missing("location.patch"))?.into(),
             },
             Kind::LocationDelete(location) => Self::LocationDelete(name(location, "location_delete")?),
+            Kind::Switches(pb::SegmentSwitchesChange { segment, on, off }) => Self::Switches {
+                segment: name(segment, "switches.segment")?,
+                patch: SwitchPatch { on: switches(on, "switches.on")?, off: switches(off, "switches.off")? },
+            },
             Kind::Definitions(pb::SegmentDefinitionsChange { segment, set_aside, move_snapshots }) => {
                 Self::Definitions {
                     segment: name(segment, "definitions.segment")?,
@@ -239,6 +252,7 @@ impl From<PolicyEvent> for pb::PolicyEvent {
             PolicyEvent::Rule { rule, text } => Kind::Rule(pb::policy_event::Rule { rule: Some((*rule).into()), text }),
             PolicyEvent::RuleDeleted(rule) => Kind::RuleDeleted(rule.into()),
             PolicyEvent::Definitions(row) => Kind::Definitions(row.into()),
+            PolicyEvent::Switches(row) => Kind::Switches(row.into()),
             PolicyEvent::LocationDeleted(location) => Kind::LocationDeleted(location.into()),
         };
         Self { kind: Some(kind) }
@@ -256,6 +270,7 @@ impl TryFrom<pb::PolicyEvent> for PolicyEvent {
             Kind::Rule(set) => Self::Rule { rule: Box::new(required(set.rule, "rule.rule")?), text: set.text },
             Kind::RuleDeleted(rule) => Self::RuleDeleted(name(rule, "rule_deleted")?),
             Kind::Definitions(row) => Self::Definitions(required(Some(row), "definitions")?),
+            Kind::Switches(row) => Self::Switches(required(Some(row), "switches")?),
             Kind::LocationDeleted(location) => Self::LocationDeleted(name(location, "location_deleted")?),
         })
     }

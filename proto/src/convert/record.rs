@@ -48,6 +48,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::DesiredState(id) => (71, id.0.into()),
         RecordKey::Definitions(host) => (72, host.as_str().into()),
         RecordKey::SegmentDefinitions(segment) => (73, segment.as_str().into()),
+        RecordKey::SegmentSwitches(segment) => (74, segment.as_str().into()),
         RecordKey::StateCopy((id, kind)) => (64, [&id.0[..], &[pb::StateKind::from(*kind) as u8]].concat()),
     }
 }
@@ -90,6 +91,7 @@ impl From<Record> for pb::Record {
             Record::DesiredState(row) => Kind::DesiredState(row.into()),
             Record::Definitions(row) => Kind::Definitions(row.into()),
             Record::SegmentDefinitions(row) => Kind::SegmentDefinitions(row.into()),
+            Record::SegmentSwitches(row) => Kind::SegmentSwitches(row.into()),
             Record::KeyRotation(row) => Kind::KeyRotation(row.into()),
             Record::Forgotten(row) => Kind::Forgotten(row.into()),
         };
@@ -125,6 +127,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::DesiredState(row) => Self::DesiredState(required(Some(row), "desired_state")?),
             Kind::Definitions(row) => Self::Definitions(required(Some(row), "definitions")?),
             Kind::SegmentDefinitions(row) => Self::SegmentDefinitions(required(Some(row), "segment_definitions")?),
+            Kind::SegmentSwitches(row) => Self::SegmentSwitches(required(Some(row), "segment_switches")?),
             Kind::KeyRotation(row) => Self::KeyRotation(required(Some(row), "key_rotation")?),
             Kind::Forgotten(row) => Self::Forgotten(required(Some(row), "forgotten")?),
         })

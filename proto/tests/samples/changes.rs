@@ -139,6 +139,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::reactions::changes());
     changes.extend(super::desired::changes());
     changes.extend(super::disks::changes());
+    changes.extend(super::switches::changes());
     named(changes, change_name)
 }
 

@@ -37,6 +37,7 @@ names!(Record, RECORD_NAMES, record_name, {
     DesiredState => "desired_state",
     Definitions => "definitions",
     SegmentDefinitions => "segment_definitions",
+    SegmentSwitches => "segment_switches",
     KeyRotation => "key_rotation",
     StateCopy => "state_copy",
     Rule => "rule",
@@ -112,6 +113,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     add_version_6(&mut records);
     records.extend(super::desired::records(&records));
     records.extend(super::disks::records(&records));
+    records.extend(super::switches::records(&records));
     named(records, record_name)
 }
 

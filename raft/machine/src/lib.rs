@@ -91,6 +91,7 @@ mod reply;
 mod segment;
 mod state;
 mod store;
+pub mod switches;
 mod time;
 mod token;
 mod version;

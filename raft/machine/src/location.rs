@@ -14,6 +14,7 @@ use crate::placement::{PlacementRule, Planning, PlanningPatch};
 use crate::reaction::{ReactionOptions, ReactionPatch};
 use crate::segment::{Platform, Segment};
 use crate::store::HeartbeatSetting;
+use crate::switches::{SegmentSwitches, SwitchPatch};
 use crate::time::Millis;
 
 /// A value that a segment can inherit from its location.
@@ -196,6 +197,8 @@ pub enum PolicyChange {
     LocationDelete(LocationId),
     /// Changes what a segment's agents may do with leftovers and snapshot records.
     Definitions { segment: SegmentId, patch: DefinitionPatch },
+    /// Switches some of a segment's recovery rules on or off.
+    Switches { segment: SegmentId, patch: SwitchPatch },
 }
 
 /// What a [`PolicyChange`] did.
@@ -213,4 +216,6 @@ pub enum PolicyEvent {
     RuleDeleted(RuleId),
     /// A segment has these options for leftovers and snapshot records.
     Definitions(SegmentDefinitions),
+    /// A segment has these recovery switches on.
+    Switches(SegmentSwitches),
 }

@@ -92,6 +92,7 @@ use crate::login::EndedLogins;
 use crate::placement::RuleRecord;
 use crate::reply::Applied;
 use crate::segment::Segment;
+use crate::switches::SegmentSwitches;
 use crate::token::{LogIndex, Token};
 use crate::version::Version;
 use crate::work::Work;
@@ -130,6 +131,7 @@ pub struct State {
     desired: Indexed<InstanceId, DesiredState, desired::Group>,
     definitions: Indexed<HostId, HostDefinitions, guest::leftovers::Group>,
     segment_definitions: Table<SegmentId, SegmentDefinitions>,
+    segment_switches: Table<SegmentId, SegmentSwitches>,
     journal: journal::Journal,
 }
 

@@ -177,6 +177,8 @@ impl Version {
     pub const KEEPS_DESIRED_STATES: Self = Self(7);
     /// From this one on the start guard asks about disks, and the log has leftovers and snapshot records.
     pub const GUARDS_DISKS: Self = Self(7);
+    /// From this one on segments have recovery switches.
+    pub const HAS_SWITCHES: Self = Self(7);
     /// From this one on a power-on that a device does not take is repeated.
     pub(crate) const REPEATS_POWER_ON: Self = Self(7);
     /// From this one on disks that no witness can see prevent the fence of a frozen host, and a guest's rest does not.
@@ -257,6 +259,7 @@ impl Event {
             Self::InstanceStays { why: Stay::OrderFailed, .. } => Version::FINISHES_EVACUATIONS,
             Self::PolicyChanged(PolicyEvent::Rule { .. } | PolicyEvent::RuleDeleted(_)) => Version::PLANS_PLACEMENT,
             Self::PolicyChanged(PolicyEvent::Definitions(_)) => Version::GUARDS_DISKS,
+            Self::PolicyChanged(PolicyEvent::Switches(_)) => Version::HAS_SWITCHES,
             Self::PolicyChanged(_) => Version::PROTECTS_HOSTS,
             Self::FindingChanged(_) => Version::RECORDS_FINDINGS,
             Self::HostFenced { proof: Proof::StorageBlocked { .. } | Proof::LeaseExpired { .. }, .. }

@@ -182,6 +182,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         | Record::Forgotten(_)
         | Record::Segment(_)
         | Record::SegmentDefinitions(_)
+        | Record::SegmentSwitches(_)
         | Record::Event(_)
         | Record::Certificates(_)
         | Record::Authority(_) => Some(record),

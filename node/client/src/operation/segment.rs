@@ -1,5 +1,7 @@
 //! Operations on segments.
 
+mod switches;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -174,6 +176,11 @@ async fn create(context: &mut Context, id: &SegmentId, mut values: SegmentValues
     if values.reserved_hosts.as_ref().is_some_and(|hosts| !hosts.is_empty()) {
         return Err(Failure::new(Exit::Usage, "a new segment has no hosts to reserve").at("reservedHosts"));
     }
+    if let Some(switch) = values.rules.take_switches()?.on.first() {
+        return Err(
+            Failure::new(Exit::Usage, format!("create the segment first, and then switch {switch} on")).at("rules")
+        );
+    }
     values.policy = for_new_segment(values.policy);
     let segment = values.checked(context, Segment { id: id.clone(), ..Segment::default() }).await?;
     let risks = risks(&Segment::default(), &segment);
@@ -251,7 +258,8 @@ async fn set(
     if version_of(&values.policy) > Version::PROTECTS_HOSTS {
         drop_newer_defaults(&mut values, read::cluster(&mut context.client).await?.version);
     }
-    let last = definitions_change(&mut context.client, id, definitions).await?;
+    let mut last = Vec::from_iter(definitions_change(&mut context.client, id, definitions).await?);
+    last.extend(switches::change(&mut context.client, id, values.rules.take_switches()?).await?);
     let changes_to = |result: &Segment| Vec::from_iter(values.clone().changes(result).into_iter().chain(last.clone()));
     // A repeated request is refused as such, whatever has become of the segment since.
     if matches!(context.ids, RequestIds::Once(_)) {
@@ -332,6 +340,7 @@ async fn describe(client: &Client, change: &Change, result: &Segment) -> String 
         Change::Policy(PolicyChange::Definitions { .. }) => {
             format!("segment {id} changed; 'quorumfence segment recovery {id}' shows which of its options are on")
         }
+        Change::Policy(PolicyChange::Switches { patch, .. }) => switches::describe(patch, result),
         Change::HostService { host, step: ServiceStep::Reserve } => format!("host {host} is reserved"),
         Change::HostService { host, .. } => format!("host {host} is not reserved"),
         Change::Policy(PolicyChange::Segment { patch, .. }) if has_guest_checks(patch) => {

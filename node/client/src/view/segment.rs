@@ -144,7 +144,7 @@ pub struct RecoveryRulesView {
     #[schema(value_type = String)]
     pub segment: SegmentId,
     pub method: &'static str,
-    /// Nova's rules. A libvirt segment has `set_aside` and `move_snapshots` here, while they are on.
+    /// Nova's rules. The recovery switches, `set_aside` and `move_snapshots` are here while they are on.
     pub rules: BTreeMap<&'static str, String>,
 }
 
@@ -160,10 +160,12 @@ impl From<Segment> for RecoveryRulesView {
 }
 
 impl RecoveryRulesView {
-    /// Describes a segment, with its options for leftovers and snapshot records.
+    /// Describes a segment, with its recovery switches and its options for leftovers and snapshot records.
     pub async fn read(client: &mut Client, segment: Segment) -> Result<Self, Failure> {
         let options = read::definition_options(client, &segment.id).await?;
+        let switched_on = read::recovery_switches(client, &segment.id).await?;
         let mut view = Self::from(segment);
+        view.rules.extend(switched_on.into_iter().map(|switch| (switch.name(), "true".into())));
         let switches = [("set_aside", options.set_aside), ("move_snapshots", options.move_snapshots)];
         view.rules.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| (name, "true".into())));
         Ok(view)

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use quorumfence_drivers::order::{GuestControl, Operation};
 use quorumfence_machine::definitions::DefinitionReport;
+use quorumfence_machine::switches::RecoverySwitch;
 use quorumfence_machine::{
     ControllerId, DiskList, DiskOrders, DiskQuestion, DiskWriter, InstanceId, Location, LogIndex, Millis, Outcome,
 };
@@ -87,6 +88,11 @@ impl Disks {
     /// Returns whether snapshot records follow a guest that the cluster moves.
     pub(crate) fn moves_snapshots(&self) -> bool {
         self.orders.borrow().as_ref().is_some_and(|(.., orders)| orders.moves_snapshots)
+    }
+
+    /// Returns whether a recovery switch is on in the host's segment.
+    pub(crate) fn is_switched_on(&self, switch: RecoverySwitch) -> bool {
+        self.orders.borrow().as_ref().is_some_and(|(.., orders)| orders.switches.contains(&switch))
     }
 
     fn questions(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<Option<DiskWriter>>>> {

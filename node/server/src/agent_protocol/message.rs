@@ -298,8 +298,14 @@ mod tests {
             left_out: 6,
             hosts: vec![Arc::new(HostDisks { host: host.clone(), guests })],
         };
-        let orders =
-            DiskOrders { list_digest: 5, list_length: 1, set_aside: [instance].into(), moves_snapshots: true, report };
+        let orders = DiskOrders {
+            switches: [quorumfence_machine::switches::RecoverySwitch::StayInSegment].into(),
+            list_digest: 5,
+            list_length: 1,
+            set_aside: [instance].into(),
+            moves_snapshots: true,
+            report,
+        };
         for message in [
             ControllerMessage::DiskAnswer(
                 7,

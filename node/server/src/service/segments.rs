@@ -67,6 +67,18 @@ pub(crate) async fn definition_options<E: Environment>(
     Ok(Box::pin(stream::iter(rows.into_iter().map(Into::into))))
 }
 
+/// Lists the segments that have a recovery switch on.
+pub(crate) async fn recovery_switches<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::RecoverySwitchesRequest,
+) -> Result<BoxStream<'static, pb::SegmentSwitches>, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(request.local).await?;
+    let rows = node.controller.replica().read(|state| Vec::from_iter(state.segment_switches().cloned()));
+    Ok(Box::pin(stream::iter(rows.into_iter().map(Into::into))))
+}
+
 /// Sets a segment's overcommit and shared storage.
 pub async fn set_placement<E: Environment>(
     node: &Node<E>,

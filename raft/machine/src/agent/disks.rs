@@ -15,6 +15,7 @@ use crate::definitions::DefinitionReport;
 use crate::guest::{GuestFile, Placement};
 use crate::id::{HostId, InstanceId, SegmentId};
 use crate::state::fingerprint;
+use crate::switches::RecoverySwitch;
 use crate::token::LogIndex;
 
 /// The most disks in one question. QEMU takes fewer, even with several names for each.
@@ -122,4 +123,6 @@ pub struct DiskOrders {
     pub moves_snapshots: bool,
     /// The agent's report as the log has it.
     pub report: DefinitionReport,
+    /// The recovery switches of the host's segment.
+    pub switches: BTreeSet<RecoverySwitch>,
 }

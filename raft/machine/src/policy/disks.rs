@@ -84,6 +84,7 @@ impl State {
             set_aside: leftovers.collect(),
             moves_snapshots: options.move_snapshots,
             report: self.definitions_on(name).map(|row| row.report.clone()).unwrap_or_default(),
+            switches: self.segment_of(name).map(|segment| self.switches_of(&segment.id)).unwrap_or_default(),
         }
     }
 

@@ -23,6 +23,7 @@ use crate::location::LocationPolicy;
 use crate::login::EndedLogins;
 use crate::placement::RuleRecord;
 use crate::segment::Segment;
+use crate::switches::SegmentSwitches;
 use crate::token::{LogIndex, Token};
 
 /// One row of the state.
@@ -81,6 +82,8 @@ pub enum Record {
     Definitions(HostDefinitions),
     /// A segment's options for those.
     SegmentDefinitions(SegmentDefinitions),
+    /// A segment's recovery switches.
+    SegmentSwitches(SegmentSwitches),
 }
 
 /// The key of a row.
@@ -138,6 +141,8 @@ pub enum RecordKey {
     Definitions(HostId),
     /// A segment's options for those.
     SegmentDefinitions(SegmentId),
+    /// A segment's recovery switches.
+    SegmentSwitches(SegmentId),
 }
 
 impl Record {
@@ -170,6 +175,7 @@ impl Record {
             Self::DesiredState(row) => RecordKey::DesiredState(row.instance),
             Self::Definitions(row) => RecordKey::Definitions(row.host.clone()),
             Self::SegmentDefinitions(row) => RecordKey::SegmentDefinitions(row.segment.clone()),
+            Self::SegmentSwitches(row) => RecordKey::SegmentSwitches(row.segment.clone()),
         }
     }
 }
@@ -204,6 +210,7 @@ impl State {
         records.extend(self.desired.values().cloned().map(Record::DesiredState));
         records.extend(self.definitions.values().cloned().map(Record::Definitions));
         records.extend(self.segment_definitions.values().cloned().map(Record::SegmentDefinitions));
+        records.extend(self.segment_switches.values().cloned().map(Record::SegmentSwitches));
         records
     }
 
@@ -241,6 +248,7 @@ impl State {
                 Record::DesiredState(row) => state.desired.load(row.instance, row),
                 Record::Definitions(row) => state.definitions.load(row.host.clone(), row),
                 Record::SegmentDefinitions(row) => state.segment_definitions.load(row.segment.clone(), row),
+                Record::SegmentSwitches(row) => state.segment_switches.load(row.segment.clone(), row),
             }
         }
         journal::begin(&mut state);
@@ -283,6 +291,7 @@ impl State {
         take!(desired, DesiredState, RecordKey::DesiredState);
         take!(definitions, Definitions, RecordKey::Definitions);
         take!(segment_definitions, SegmentDefinitions, RecordKey::SegmentDefinitions);
+        take!(segment_switches, SegmentSwitches, RecordKey::SegmentSwitches);
         changes
     }
 }

@@ -78,6 +78,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.definitions.len() + state.segment_definitions.len() > 0 {
         feed!(definitions, segment_definitions);
     }
+    if state.segment_switches.len() > 0 {
+        feed!(segment_switches);
+    }
     Digest(fnv.0)
 }
 

@@ -1,13 +1,16 @@
 //! Locations and segment policy. A segment's record always holds the values in force: a location's are copied into it.
 
+use std::collections::BTreeSet;
+
 use super::apply::Effect;
 use super::{State, segment};
 use crate::definitions::{DefinitionOptions, DefinitionPatch, SegmentDefinitions};
 use crate::event::Event;
-use crate::id::{LocationId, SegmentId};
+use crate::id::{HostId, LocationId, SegmentId};
 use crate::location::{LocationPolicy, PolicyChange, PolicyEvent, PolicyField, SegmentPatch};
 use crate::reply::{Rejected, Reply};
 use crate::segment::Segment;
+use crate::switches::{RecoverySwitch, SegmentSwitches, SwitchPatch};
 
 impl State {
     /// Returns the locations, by name.
@@ -24,12 +27,29 @@ impl State {
     pub fn segment_definitions(&self) -> impl Iterator<Item = &SegmentDefinitions> {
         self.segment_definitions.values()
     }
+
+    /// Returns the segments that have a recovery switch on.
+    pub fn segment_switches(&self) -> impl Iterator<Item = &SegmentSwitches> {
+        self.segment_switches.values()
+    }
+
+    /// Returns the recovery switches that are on in a segment.
+    pub fn switches_of(&self, segment: &SegmentId) -> BTreeSet<RecoverySwitch> {
+        self.segment_switches.get(segment).map(|row| row.on.clone()).unwrap_or_default()
+    }
+
+    /// Returns whether a recovery switch is on in the segment of a host.
+    pub fn is_switched_on(&self, host: &HostId, switch: RecoverySwitch) -> bool {
+        let row = self.segment_of(host).and_then(|segment| self.segment_switches.get(&segment.id));
+        row.is_some_and(|row| row.on.contains(&switch))
+    }
 }
 
 pub(super) fn change(state: &mut State, change: &PolicyChange) -> Effect {
     let events = match change {
         PolicyChange::Segment { segment, patch } => vec![change_segment(state, segment, patch)?],
         PolicyChange::Definitions { segment, patch } => vec![change_definitions(state, segment, *patch)?],
+        PolicyChange::Switches { segment, patch } => vec![change_switches(state, segment, patch)?],
         PolicyChange::LocationCreate(location) => {
             if state.locations.contains(&location.id) {
                 return Err(Rejected::Conflict(format!("location {} exists already", location.id)));
@@ -78,6 +98,20 @@ fn change_definitions(state: &mut State, id: &SegmentId, patch: DefinitionPatch)
         state.segment_definitions.insert(id.clone(), row.clone());
     }
     Ok(PolicyEvent::Definitions(row))
+}
+
+fn change_switches(state: &mut State, id: &SegmentId, patch: &SwitchPatch) -> Result<PolicyEvent, Rejected> {
+    let segment = state.segment(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
+    if let Some(switch) = patch.on.iter().find(|switch| switch.is_only_for_nova() && !segment.platform.is_nova()) {
+        return Err(Rejected::Invalid(format!("the rule {switch} is for Nova, and segment {id} has libvirt guests")));
+    }
+    let row = SegmentSwitches { segment: id.clone(), on: patch.over(&state.switches_of(id)) };
+    if row.on.is_empty() {
+        state.segment_switches.remove(id);
+    } else {
+        state.segment_switches.insert(id.clone(), row.clone());
+    }
+    Ok(PolicyEvent::Switches(row))
 }
 
 fn find<'a>(state: &'a State, id: &LocationId) -> Result<&'a LocationPolicy, Rejected> {

@@ -105,5 +105,6 @@ pub(super) fn delete(state: &mut State, id: &SegmentId) -> Effect {
     }
     state.segments.remove(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
     state.segment_definitions.remove(id);
+    state.segment_switches.remove(id);
     Ok((Reply::Done, vec![Event::SegmentDeleted { segment: id.clone() }]))
 }

@@ -142,6 +142,7 @@ pub(super) fn of_policy_change(change: &PolicyChange) -> Version {
     match change {
         PolicyChange::Segment { segment: _, patch } => of_patch(patch),
         PolicyChange::Definitions { segment: _, patch: _ } => Version::GUARDS_DISKS,
+        PolicyChange::Switches { segment: _, patch: _ } => Version::HAS_SWITCHES,
         PolicyChange::Location { location: _, patch } => of_inheritable(patch),
         PolicyChange::LocationCreate(LocationPolicy {
             id: _,

@@ -253,6 +253,7 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::DesiredState(id) => format!("desired state of {id}"),
         RecordKey::Definitions(host) => format!("definitions on {host}"),
         RecordKey::SegmentDefinitions(segment) => format!("definition options of {segment}"),
+        RecordKey::SegmentSwitches(segment) => format!("recovery switches of {segment}"),
         RecordKey::KeyRotation => "key rotation".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

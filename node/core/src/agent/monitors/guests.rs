@@ -7,6 +7,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor};
+use quorumfence_machine::switches::RecoverySwitch;
 use quorumfence_machine::{
     FaultKind, GuestCheckTiming, GuestFault, GuestWatch, InstanceId, InstanceState, Millis, MonitorReport, Outcome,
     Pulse,
@@ -54,12 +55,13 @@ pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains:
     let now = shared.clock.now();
     let checks = shared.monitors.guests.as_ref();
     let timing = checks.map(|checks| checks.timing(shared)).unwrap_or_default();
+    let segment_checks_all = shared.disks.is_switched_on(RecoverySwitch::CheckAllInstances);
     let found = &mut shared.findings().guests;
     let before = std::mem::replace(found, Findings { errors, ..Findings::default() });
     for domain in domains {
         let (id, runs) = (domain.instance, domain.state == InstanceState::Running);
-        let checks =
-            checks.filter(|checks| runs && (checks.checks_all || (domain.ha_enabled && domain.details.heartbeat)));
+        let is_asked_for = segment_checks_all || (domain.ha_enabled && domain.details.heartbeat);
+        let checks = checks.filter(|checks| runs && (checks.checks_all || is_asked_for));
         let watch = checks.map(|_| before.watches.get(&id).copied().unwrap_or_default());
         let hangs = watch.is_some_and(|watch| watch.is_hung(timing.threshold));
         if domain.details.heartbeat && watch.is_some_and(|watch| is_unwatched(watch, timing.interval)) {

@@ -32,4 +32,14 @@ impl<E: Environment> pb::guests_server::Guests for GuestsService<E> {
         let caller = auth::user(&self.node, &request)?;
         respond_stream(segments::definition_options(&self.node, &caller, request.into_inner()).await)
     }
+
+    type RecoverySwitchesStream = ReplyStream<pb::SegmentSwitches>;
+
+    async fn recovery_switches(
+        &self,
+        request: Request<pb::RecoverySwitchesRequest>,
+    ) -> Reply<Self::RecoverySwitchesStream> {
+        let caller = auth::user(&self.node, &request)?;
+        respond_stream(segments::recovery_switches(&self.node, &caller, request.into_inner()).await)
+    }
 }

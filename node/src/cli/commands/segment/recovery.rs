@@ -54,6 +54,26 @@ struct Handling {
     /// Nova: how many times in an hour a server is restarted in place before it is also moved.
     #[arg(long, value_name = "COUNT")]
     max_restart_attempts: Option<u32>,
+    /// Nova: let a server's metadata quorumfence:max-restart-attempts replace that number.
+    #[arg(long, value_name = "BOOL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    own_restart_attempts: Option<bool>,
+    /// Nova: restart a crashed server in ERROR too, if it cannot have left its host.
+    #[arg(long, value_name = "BOOL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restart_instances_in_error_state: Option<bool>,
+    /// Restart a guest whose QEMU has hung for a minute, unless it may be waiting for its storage or for a job.
+    #[arg(long, value_name = "BOOL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restart_stalled_instances: Option<bool>,
+    /// Check every guest through its QEMU guest agent, as the agents' key check_all_instances does.
+    #[arg(long, value_name = "BOOL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    check_all_instances: Option<bool>,
+    /// Nova: recover servers only on hosts of this segment. The scheduler's filters still apply.
+    #[arg(long, value_name = "BOOL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stay_in_segment: Option<bool>,
 }
 
 /// The rules that say which servers are moved.
@@ -85,8 +105,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let method = args.method.unwrap_or(known.method);
     let mut rules = RulesPatch::of(&args.selection);
     rules.0.extend(RulesPatch::of(&args.handling).0);
+    let mut others = rules.clone();
+    let switched_on = read::recovery_switches(&mut context.client, &args.segment).await?;
+    let has_same_switches = others.take_switches()?.over(&switched_on) == switched_on;
+    let is_as_before = method == known.method && has_same_switches && others.over(&known.rules)? == known.rules;
     // With a request id, even a no-op is committed. Otherwise its retry could undo a later change.
-    if method == known.method && rules.over(&known.rules)? == known.rules && !args.change.has_request_id() {
+    if is_as_before && !args.change.has_request_id() {
         return show(RecoveryRulesView::read(&mut context.client, known).await?, globals);
     }
     let values = SegmentValues {

@@ -246,6 +246,7 @@ pub(in crate::cli) fn rows(state: &State) -> BTreeMap<&'static str, u64> {
             Record::DesiredState(_) => "desired states",
             Record::Definitions(_) => "hosts' leftovers",
             Record::SegmentDefinitions(_) => "segments' options for leftovers",
+            Record::SegmentSwitches(_) => "segments' recovery switches",
             Record::KeyRotation(_) => "key rotations",
             Record::Forgotten(_) => "forgotten guests",
             Record::Host(_) => "hosts",

@@ -71,9 +71,10 @@ fn without_guard(state: &State, host: &Host, details: &HostDetails) -> Finding {
     let id = &host.id;
     let not_loaded = format!("libvirt has not loaded the start guard on {id}");
     if state.platform(id).is_nova() {
-        let finding = Finding::new(Code::Unguarded, host, not_loaded)
-            .plural("compute hosts have no start guard")
-            .meaning("After a failure, an old order can start an evacuated server there, which then writes its disks twice.");
+        let finding =
+            Finding::new(Code::Unguarded, host, not_loaded).plural("compute hosts have no start guard").meaning(
+                "After a failure, an old order can start an evacuated server there, which then writes its disks twice.",
+            );
         let advice = "If libvirt runs in a container, run {} there, and give the container the mounts that it names. \
                       Otherwise run 'systemctl start quorumfence-guard'.";
         return finding.advise(advice, [Op::InstallGuard.with("--container")]).after(RESTART_GRACE).blocking_arming();

@@ -10,12 +10,15 @@ use crate::integration::{IntegrationChange, IntegrationEvent};
 use crate::location::{LocationPolicy, PolicyChange, PolicyEvent};
 use crate::openstack::rules::Rules;
 use crate::placement::{PlacementChange, Planning};
+use crate::switches::SegmentSwitches;
 use crate::time::Millis;
 
 impl fmt::Display for PolicyChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Segment { segment, .. } | Self::Definitions { segment, .. } => write!(f, "change segment {segment}"),
+            Self::Segment { segment, .. } | Self::Definitions { segment, .. } | Self::Switches { segment, .. } => {
+                write!(f, "change segment {segment}")
+            }
             Self::LocationCreate(location) => write!(f, "create location {}", location.id),
             Self::Location { location, .. } => write!(f, "change location {location}"),
             Self::LocationDelete(location) => write!(f, "delete location {location}"),
@@ -87,8 +90,19 @@ impl fmt::Display for PolicyEvent {
                 let records = if options.move_snapshots { "moves" } else { "does not move" };
                 write!(f, "segment {segment} {leftovers}, and {records} snapshot records")
             }
+            Self::Switches(switches) => switches.fmt(f),
             Self::RuleDeleted(rule) => write!(f, "rule {rule} deleted"),
         }
+    }
+}
+
+impl fmt::Display for SegmentSwitches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.on.is_empty() {
+            return write!(f, "segment {} has no recovery switch on", self.segment);
+        }
+        let names = Vec::from_iter(self.on.iter().map(|switch| switch.name()));
+        write!(f, "segment {} recovers with {}", self.segment, names.join(", "))
     }
 }
 

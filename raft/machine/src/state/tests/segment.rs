@@ -252,3 +252,27 @@ fn duplicate_or_invalid_segment_is_refused() {
     let hasty = Segment { id: "b".parse().unwrap(), failure_threshold: 0, ..Segment::default() };
     assert!(matches!(rig.refused(Change::SegmentCreate { segment: hasty }), Rejected::Invalid(_)));
 }
+
+#[test]
+fn switches_for_nova_are_refused_elsewhere_and_all_end_with_their_segment() {
+    use crate::location::PolicyChange;
+    use crate::segment::{Platform, Segment};
+    use crate::switches::RecoverySwitch::{CheckAllInstances, StayInSegment};
+    use crate::switches::SwitchPatch;
+
+    let mut rig = super::openstack::evacuation::cloud(Platform::Nova);
+    for (name, platform, expected) in
+        [("rack", Platform::Libvirt, vec![CheckAllInstances]), ("north", Platform::Nova, vec![StayInSegment])]
+    {
+        let segment = Segment { id: name.parse().unwrap(), platform, ..Segment::default() };
+        rig.ok(Change::SegmentCreate { segment: segment.clone() });
+        let first = SwitchPatch { on: [CheckAllInstances].into(), off: [].into() };
+        let second = SwitchPatch { on: [StayInSegment].into(), off: [CheckAllInstances].into() };
+        for patch in [first, second] {
+            rig.apply(Change::Policy(PolicyChange::Switches { segment: segment.id.clone(), patch }));
+        }
+        assert_eq!(Vec::from_iter(rig.state.switches_of(&segment.id)), expected);
+        rig.ok(Change::SegmentDelete { segment: segment.id });
+        assert_eq!(rig.state.segment_switches().count(), 0);
+    }
+}

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use quorumfence_machine::definitions::DefinitionOptions;
+use quorumfence_machine::switches::RecoverySwitch;
 use quorumfence_machine::{self as machine, Millis, RecoveryMethod, Reserve, Segment, State};
 use quorumfence_node_client::view::segment::{INHERITABLE, SegmentView};
 use quorumfence_node_client::{Failure, segment_options};
@@ -125,6 +126,12 @@ fn definitions(state: &State, segment: &Segment) -> Vec<Field> {
     ]
 }
 
+fn switches(state: &State, segment: &Segment) -> Field {
+    let all = RecoverySwitch::ALL.iter().filter(|switch| segment.platform.is_nova() || !switch.is_only_for_nova());
+    let on = state.switches_of(&segment.id).into_iter().map(RecoverySwitch::name);
+    Field::checklist("recoverySwitches", "Recovery switches", all.map(|switch| switch.name()), on)
+}
+
 pub(super) fn create() -> Form {
     let platform = Field::choice("instances", "Instances", PLATFORMS.map(|(name, _)| name)).value(PLATFORMS[0].0);
     Form::new("Create segment", BACK, segments::create)
@@ -147,7 +154,7 @@ pub(in crate::api::console) fn of(request: &PageRequest) -> Result<Form, Failure
             .edits(location(state, segment))
             .fields(inheritable(segment))
             .fields(Section::Basic.fields(segment))
-            .fields([method(segment)])
+            .fields([method(segment), switches(state, segment)])
             .fields(Section::OptIn.fields(segment))
             .fields(definitions(state, segment))
             .fields(placement(segment))

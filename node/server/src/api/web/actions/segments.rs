@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use quorumfence_machine::definitions::DefinitionPatch;
+use quorumfence_machine::switches::RecoverySwitch;
 use quorumfence_machine::{Inheritable, Millis, Platform, RecoveryMethod};
 use quorumfence_node_client::operation::Outcome;
 use quorumfence_node_client::operation::location::LocationOperation;
@@ -43,6 +44,8 @@ macro_rules! request {
             method: Option<String>,
             /// Rules of a Nova segment, by the names that its recovery shows.
             rules: Option<BTreeMap<String, Value>>,
+            /// All its recovery switches that are on, such as stay_in_segment. Not for a new segment.
+            recovery_switches: Option<Vec<String>>,
             /// All its reserved hosts.
             reserved_hosts: Option<Vec<String>>,
             /// Whether agents take the definitions of guests that have left their host out of libvirt. Not for a new segment.
@@ -148,6 +151,12 @@ impl SegmentRequest {
             values.reserved_hosts = Some(names.convert("reservedHosts")?);
         }
         values.rules = RulesPatch(self.rules.clone().unwrap_or_default());
+        if let Some(names) = &self.recovery_switches {
+            let all = Vec::from_iter(RecoverySwitch::ALL.iter().map(|switch| (switch.name(), ())));
+            names.iter().try_for_each(|name| named("recoverySwitches", &all, name))?;
+            let is_on = |switch: &str| Value::Bool(names.iter().any(|name| name == switch));
+            values.rules.0.extend(all.iter().map(|(switch, ())| (switch.to_string(), is_on(switch))));
+        }
         Ok(values)
     }
 }

@@ -4,7 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::guard::GuardFiles;
 use quorumfence_node_client::output::Printed;
@@ -22,8 +22,8 @@ const DAEMON_HOOK: &str = include_str!("../../../../../../deploy/libvirt/daemon-
 const HOOKS: &str = "/etc/libvirt/hooks";
 const BUNDLE: &str = "/var/lib/quorumfence-guard";
 
-/// How long a libvirt that was told to reload may take to run the guard.
-const RELOAD_TIME: Duration = Duration::from_secs(5);
+/// A libvirt that was told to reload has five seconds to run the guard.
+const RELOAD_POLLS: u32 = 50;
 const RELOAD_POLL: Duration = Duration::from_millis(100);
 
 /// Arguments of `agent guard install`.
@@ -85,7 +85,8 @@ fn install(args: &Args) -> io::Result<Installed> {
     if args.hooks_dir == Path::new(HOOKS) && make_libvirt_load(&GuardFiles::new(&data_dir)) {
         return Ok(Installed { message: format!("{done}, and libvirt runs it"), changed, missing_mounts: Vec::new() });
     }
-    let mounts = [(args.hooks_dir.canonicalize()?, HOOKS.into()), (bundle.clone(), bundle), (data_dir.clone(), data_dir)];
+    let mounts =
+        [(args.hooks_dir.canonicalize()?, HOOKS.into()), (bundle.clone(), bundle), (data_dir.clone(), data_dir)];
     Ok(Installed {
         message: format!(
             "{done}; libvirt runs it once its container is recreated with the host's /run and these mounts:"
@@ -144,9 +145,8 @@ fn make_libvirt_load(files: &GuardFiles) -> bool {
     if daemon.is_none_or(|daemon| kill_process(daemon, Signal::HUP).is_err()) {
         return false;
     }
-    let deadline = Instant::now() + RELOAD_TIME;
-    while !files.is_loaded() && Instant::now() < deadline {
+    (0..RELOAD_POLLS).any(|_| {
         std::thread::sleep(RELOAD_POLL);
-    }
-    files.is_loaded()
+        files.is_loaded()
+    })
 }

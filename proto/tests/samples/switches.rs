@@ -1,0 +1,19 @@
+//! Samples of recovery switches, which cluster version 7 adds.
+
+use quorumfence_machine::switches::{RecoverySwitch, SegmentSwitches, SwitchPatch};
+use quorumfence_machine::{Change, Event, EventRecord, PolicyChange, PolicyEvent, Record, Segment};
+
+pub(super) fn changes() -> Vec<Change> {
+    let patch =
+        SwitchPatch { on: [RecoverySwitch::StayInSegment].into(), off: [RecoverySwitch::CheckAllInstances].into() };
+    vec![Change::Policy(PolicyChange::Switches { segment: Segment::default().id, patch })]
+}
+
+/// `earlier` lends an event its envelope.
+pub(super) fn records(earlier: &[Record]) -> Vec<Record> {
+    let row = SegmentSwitches { segment: Segment::default().id, on: RecoverySwitch::ALL.iter().copied().collect() };
+    let envelope = earlier.iter().find_map(|record| if let Record::Event(row) = record { Some(row) } else { None });
+    let envelope = envelope.expect("there is a sample of an event");
+    let event = Event::PolicyChanged(PolicyEvent::Switches(row.clone()));
+    vec![Record::SegmentSwitches(row), Record::Event(EventRecord { event, ..envelope.clone() })]
+}
