@@ -7,7 +7,8 @@ use quorumfence_machine::definitions::{
     SnapshotRecords,
 };
 use quorumfence_machine::{
-    BootId, Change, DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks, InstanceId, LogIndex, Token,
+    Added, BootId, Change, DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks, InstanceId, LogIndex,
+    Token,
 };
 
 use super::guest::ids;
@@ -22,13 +23,18 @@ fn instance(bytes: Vec<u8>) -> Result<InstanceId, Error> {
 }
 
 impl From<DefinitionReport> for pb::DefinitionReport {
-    fn from(DefinitionReport { leftovers, records }: DefinitionReport) -> Self {
+    fn from(DefinitionReport { leftovers, records, stalled_servers, stopped_copies }: DefinitionReport) -> Self {
         let row = |(id, SnapshotRecords { has_snapshots, names }): (InstanceId, _)| pb::definition_report::Records {
             instance: id.0.into(),
             has_snapshots,
             names,
         };
-        Self { leftovers: bytes_of(leftovers), records: records.into_iter().map(row).collect() }
+        Self {
+            leftovers: bytes_of(leftovers),
+            records: records.into_iter().map(row).collect(),
+            stalled_servers: bytes_of(stalled_servers.0),
+            stopped_copies: bytes_of(stopped_copies.0),
+        }
     }
 }
 
@@ -38,7 +44,12 @@ impl TryFrom<pb::DefinitionReport> for DefinitionReport {
         let records = each(message.records, "records", |row| {
             Ok((instance(row.instance)?, SnapshotRecords { has_snapshots: row.has_snapshots, names: row.names }))
         })?;
-        Ok(Self { leftovers: ids(message.leftovers, "leftovers")?, records: sorted_map(records, "records")? })
+        Ok(Self {
+            leftovers: ids(message.leftovers, "leftovers")?,
+            records: sorted_map(records, "records")?,
+            stalled_servers: Added(ids(message.stalled_servers, "stalled_servers")?),
+            stopped_copies: Added(ids(message.stopped_copies, "stopped_copies")?),
+        })
     }
 }
 
@@ -68,7 +79,7 @@ impl TryFrom<pb::host_definitions::Disks> for RecordedDisks {
 }
 
 impl From<HostDefinitions> for pb::HostDefinitions {
-    fn from(HostDefinitions { host, report, departures }: HostDefinitions) -> Self {
+    fn from(HostDefinitions { host, report, departures, second_copies }: HostDefinitions) -> Self {
         let row = |(id, departure): (InstanceId, Departure)| pb::host_definitions::Departure {
             instance: id.0.into(),
             order: departure.order.0.0,
@@ -81,7 +92,12 @@ impl From<HostDefinitions> for pb::HostDefinitions {
                 Comparison::Differs(disks) => Wire::Differs(disks.into()),
             }),
         };
-        Self { host: host.into(), report: Some(report.into()), departures: departures.into_iter().map(row).collect() }
+        Self {
+            host: host.into(),
+            report: Some(report.into()),
+            departures: departures.into_iter().map(row).collect(),
+            second_copies: bytes_of(second_copies.0),
+        }
     }
 }
 
@@ -105,6 +121,7 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
             host: name(message.host, "host")?,
             report: required(message.report, "report")?,
             departures: sorted_map(departures, "departures")?,
+            second_copies: Added(ids(message.second_copies, "second_copies")?),
         })
     }
 }

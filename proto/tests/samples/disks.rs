@@ -5,8 +5,8 @@ use quorumfence_machine::definitions::{
     SegmentDefinitions, SnapshotRecords,
 };
 use quorumfence_machine::{
-    BootId, Change, Event, EventRecord, GuestEvent, InstanceId, LogIndex, PolicyChange, PolicyEvent, Record, Segment,
-    Token,
+    Added, BootId, Change, Event, EventRecord, GuestEvent, InstanceId, LogIndex, PolicyChange, PolicyEvent, Record,
+    Segment, Token,
 };
 
 use super::host;
@@ -15,7 +15,11 @@ const GUEST: InstanceId = InstanceId([7; 16]);
 
 fn report() -> DefinitionReport {
     let records = SnapshotRecords { has_snapshots: true, names: "snapshot s1".into() };
-    DefinitionReport { leftovers: [InstanceId([6; 16])].into(), records: [(GUEST, records)].into() }
+    DefinitionReport {
+        leftovers: [InstanceId([6; 16])].into(),
+        records: [(GUEST, records)].into(),
+        ..DefinitionReport::default()
+    }
 }
 
 pub(super) fn changes() -> [Change; 2] {
@@ -47,7 +51,12 @@ pub(super) fn records(earlier: &[Record]) -> [Record; 4] {
     let what = GuestEvent::RecordsLeftBehind("snapshot s1 on compute01".into());
     let event = Event::InstanceChanged { instance: GUEST, host: host(), what };
     [
-        Record::Definitions(HostDefinitions { host: host(), report: report(), departures: departures.collect() }),
+        Record::Definitions(HostDefinitions {
+            host: host(),
+            report: report(),
+            departures: departures.collect(),
+            second_copies: Added::default(),
+        }),
         Record::SegmentDefinitions(segment.clone()),
         Record::Event(EventRecord { event, ..envelope.clone() }),
         Record::Event(EventRecord {

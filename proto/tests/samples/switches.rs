@@ -1,7 +1,8 @@
-//! Samples of recovery switches, which cluster version 7 adds.
+//! Samples of recovery switches and of what agents see of Nova's servers, which cluster version 7 adds.
 
+use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions};
 use quorumfence_machine::switches::{RecoverySwitch, SegmentSwitches, SwitchPatch};
-use quorumfence_machine::{Change, Event, EventRecord, PolicyChange, PolicyEvent, Record, Segment};
+use quorumfence_machine::{Added, Change, Event, EventRecord, InstanceId, PolicyChange, PolicyEvent, Record, Segment};
 
 pub(super) fn changes() -> Vec<Change> {
     let patch =
@@ -15,5 +16,12 @@ pub(super) fn records(earlier: &[Record]) -> Vec<Record> {
     let envelope = earlier.iter().find_map(|record| if let Record::Event(row) = record { Some(row) } else { None });
     let envelope = envelope.expect("there is a sample of an event");
     let event = Event::PolicyChanged(PolicyEvent::Switches(row.clone()));
-    vec![Record::SegmentSwitches(row), Record::Event(EventRecord { event, ..envelope.clone() })]
+    let servers = |number| Added([InstanceId([number; 16])].into());
+    let report = DefinitionReport { stalled_servers: servers(1), stopped_copies: servers(2), ..Default::default() };
+    let of_host = HostDefinitions { host: super::host(), report, departures: [].into(), second_copies: servers(3) };
+    vec![
+        Record::SegmentSwitches(row),
+        Record::Event(EventRecord { event, ..envelope.clone() }),
+        Record::Definitions(of_host),
+    ]
 }

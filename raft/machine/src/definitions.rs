@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::added::Added;
 use crate::id::{HostId, InstanceId, SegmentId};
 use crate::token::Token;
 
@@ -66,6 +67,12 @@ pub struct DefinitionReport {
     pub leftovers: BTreeSet<InstanceId>,
     /// The guests that have records of snapshots or checkpoints.
     pub records: BTreeMap<InstanceId, SnapshotRecords>,
+    /// The servers of Nova whose QEMU does not answer.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub stalled_servers: Added<BTreeSet<InstanceId>>,
+    /// The evacuated servers of which the agent has just stopped a second copy.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub stopped_copies: Added<BTreeSet<InstanceId>>,
 }
 
 /// libvirt's records of one guest's snapshots and checkpoints.
@@ -86,6 +93,8 @@ pub struct HostDefinitions {
     pub report: DefinitionReport,
     /// The guests that recoveries have taken from it, for as long as it may have their definitions.
     pub departures: BTreeMap<InstanceId, Departure>,
+    /// The servers of which a second copy has run there, until an operator accepts that finding.
+    pub second_copies: Added<BTreeSet<InstanceId>>,
 }
 
 /// A guest that was ordered to start on another host than the one on which it ran.

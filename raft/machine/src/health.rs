@@ -102,6 +102,7 @@ pub fn health_with_digests(
     guests::check(state, &guest_problems, &assessment, &mut findings);
     reactions::check(state, inputs, &assessment, &mut findings);
     servers::check(&inputs.observations, &mut findings);
+    servers::check_processes(state, &inputs.observations, &mut findings);
     servers::check_returns(state, &inputs.observations, &mut findings);
     checks::run(state, inputs, &mut findings);
     digests::check(state, inputs, digests, &mut findings);

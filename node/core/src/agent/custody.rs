@@ -198,6 +198,14 @@ async fn stop_second_copy<E: AgentEnvironment>(shared: &Shared<E>, instance: Ins
     if let Some(Location::Elsewhere(owner)) = record.map(|record| record.ownership.location) {
         let outcome = shared.hypervisor.operate(instance, Operation::Destroy, DEADLINE).await;
         tracing::warn!(host = %shared.host, %instance, %owner, ?outcome, "stopping the second copy of an evacuated server");
+        if outcome == Outcome::Observed(()) {
+            shared.disks.note_stopped_copy(instance);
+            // Nova has cleaned this host up already, and would fail an evacuation to it with "already exists".
+            if shared.hypervisor.operate(instance, Operation::SetAside, DEADLINE).await != Outcome::Observed(()) {
+                let reason = shared.hypervisor.failure(instance);
+                tracing::warn!(host = %shared.host, %instance, reason, "cannot set the second copy's definition aside");
+            }
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! It also reports the host's leftovers and snapshot records, and has leftovers set aside where the segment opts in.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -44,6 +44,8 @@ pub(crate) struct Disks {
     pub(crate) changed: Notify,
     questions: Mutex<BTreeMap<u64, oneshot::Sender<Option<DiskWriter>>>>,
     last_question: AtomicU64,
+    /// The second copies that it has stopped, until the log has them.
+    stopped_copies: watch::Sender<BTreeSet<InstanceId>>,
 }
 
 impl Disks {
@@ -55,6 +57,7 @@ impl Disks {
             changed: Notify::new(),
             questions: Mutex::default(),
             last_question: AtomicU64::new(now.0.saturating_mul(1000)),
+            stopped_copies: watch::Sender::default(),
         }
     }
 
@@ -83,6 +86,12 @@ impl Disks {
         if let Some(waiting) = self.questions().remove(&number) {
             drop(waiting.send(writer));
         }
+    }
+
+    /// Has the log told that a second copy of a server has run. It may have been too short for any inventory.
+    pub(crate) fn note_stopped_copy(&self, server: InstanceId) {
+        self.stopped_copies.send_modify(|servers| servers.extend([server]));
+        self.changed.notify_one();
     }
 
     /// Returns whether snapshot records follow a guest that the cluster moves.
@@ -199,6 +208,7 @@ fn present_report<E: AgentEnvironment>(shared: &Shared<E>) -> Option<DefinitionR
     report.leftovers.retain(|id| {
         custody.guests.get(id).is_some_and(|known| known.protected && matches!(known.location, Location::Elsewhere(_)))
     });
+    report.stopped_copies.0.clone_from(&shared.disks.stopped_copies.borrow());
     Some(report)
 }
 
@@ -209,6 +219,7 @@ fn report<E: AgentEnvironment>(
     orders: &DiskOrders,
     progress: &mut Progress,
 ) -> bool {
+    shared.disks.stopped_copies.send_modify(|servers| servers.retain(|id| !orders.report.stopped_copies.contains(id)));
     let Some(present) = present_report(shared).filter(|present| *present != orders.report) else {
         progress.report = None;
         return true;

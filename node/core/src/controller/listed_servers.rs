@@ -120,7 +120,11 @@ impl Server<'_> {
             priority: self.listed.map_or(0, |row| row.instance.priority.into()),
             memory_mib: self.memory_mib(),
             fault: self.listed.map(|row| row.fault.clone()).unwrap_or_default(),
-            problem: self.down.map(|(host, down)| state.why_server_is_down(host, self.id, down)).unwrap_or_default(),
+            problem: match self.down {
+                Some((host, down)) => state.why_server_is_down(host, self.id, down),
+                None if state.is_server_stalled(self.host, self.id) => "is stalled: its QEMU does not answer".into(),
+                None => String::new(),
+            },
             is_stale,
         }
     }

@@ -20,7 +20,7 @@ use super::{sizes, unknown_elements, xml};
 use crate::order::Domain;
 
 /// What the XML namespace of Nova's metadata begins with, in every version.
-const NOVA_NAMESPACES: &str = "http://openstack.org/xmlns/libvirt/nova/";
+pub(super) const NOVA_NAMESPACES: &str = "http://openstack.org/xmlns/libvirt/nova/";
 
 /// Longest text about one guest that enters the log. A longer one ends with a mark that says so.
 const MESSAGE_CHARACTERS_MAX: usize = 1000;

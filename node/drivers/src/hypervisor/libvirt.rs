@@ -378,7 +378,8 @@ impl Hypervisor for Libvirt {
             self.stalls.mark(&mut domains, &steady, &mut host.monitors.guests);
             let mut seen = lock(&self.seen);
             seen.host = host;
-            seen.definitions = definitions;
+            let stalled_servers = stalls::stalled_servers(&domains);
+            seen.definitions = definitions.map(|report| DefinitionReport { stalled_servers, ..report });
             *seen.host.storage = Some(StorageReport {
                 io_errors: self.event_state.io_errors(),
                 lock_waits: seen.attempts.lock_waits(),

@@ -47,6 +47,12 @@ pub trait GuestControl: Send + Sync + 'static {
     fn definitions(&self) -> Option<DefinitionReport> {
         None
     }
+
+    /// Returns the guests whose process has hung for long, and has no job of the hypervisor's. Their storage is not
+    /// considered.
+    fn hung_processes(&self) -> std::collections::BTreeSet<InstanceId> {
+        std::collections::BTreeSet::new()
+    }
 }
 
 /// An operation on one guest.

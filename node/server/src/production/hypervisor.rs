@@ -109,6 +109,13 @@ impl GuestControl for HostHypervisor {
         }
     }
 
+    fn hung_processes(&self) -> std::collections::BTreeSet<InstanceId> {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.hung_processes(),
+            Self::Laboratory(laboratory) => laboratory.hung_processes(),
+        }
+    }
+
     async fn store_guard_table(&self, table: GuardTable) -> bool {
         match self {
             Self::Libvirt(libvirt) => libvirt.store_guard_table(table).await,

@@ -9,7 +9,7 @@ use crate::site::has;
 
 type Case = (&'static str, fn(&Cloud));
 
-pub(crate) const ALL: [Case; 17] = [
+pub(crate) const ALL: [Case; 18] = [
     ("ordinary", ordinary_operations_set_nothing_off),
     ("doctor", doctor_claims_only_what_it_has_tested),
     ("list", operating::servers_are_shown_with_their_protection),
@@ -23,6 +23,7 @@ pub(crate) const ALL: [Case; 17] = [
     ("reset", servers_run_again_after_a_reset),
     ("reboot", servers_run_again_after_an_orderly_reboot),
     ("crash", a_crashed_server_is_down_until_it_runs_and_its_next_crash_is_no_duplicate),
+    ("stall", operating::a_server_whose_qemu_hangs_is_down_and_with_the_switch_restarted),
     ("drill", a_recovery_drill_moves_a_server_and_sees_it_write),
     ("dark", a_server_leaves_a_host_that_is_only_blocklisted),
     ("cinder", an_evacuation_is_tried_again_when_its_cause_has_passed),
@@ -178,7 +179,9 @@ fn a_second_copy_is_stopped_without_the_guard(cloud: &Cloud, server: &Server) {
     cloud.site.sh(1, &format!("{} agent guard allow {id}; virsh start {id}", crate::site::PROGRAM));
     cloud.says("event list", "on host1: a second copy was stopped");
     assert_eq!(cloud.qemus(server), before);
-    cloud.site.sh(1, &format!("virsh undefine {id}"));
+    eventually(|| cloud.site.sh(1, "virsh list --all --uuid"), |listed| !listed.contains(id));
+    cloud.says("status --check", "a second copy of db ran on host1");
+    cloud.site.run(&format!("finding accept second_copy_ran {id} --reason checked"));
 }
 
 fn a_recovery_drill_moves_a_server_and_sees_it_write(cloud: &Cloud) {

@@ -89,3 +89,20 @@ pub(crate) fn a_host_is_drained_through_nova(cloud: &Cloud) {
     eventually(|| service("host1"), |service| service["status"] == "enabled");
     running.iter().chain([&stopped]).for_each(|server| cloud.delete(server));
 }
+
+pub(crate) fn a_server_whose_qemu_hangs_is_down_and_with_the_switch_restarted(cloud: &Cloud) {
+    let db = cloud.create("db", 2, &Disk::Volume);
+    cloud.forecasts(&db, "ok");
+    let boots = cloud.boots(&db);
+    cloud.site.sh(2, &format!("kill -STOP $(cat /run/libvirt/qemu/$(virsh domname {}).pid)", db.id));
+    cloud.says("status --check", "db is stalled on host2: its QEMU does not answer");
+
+    let rules =
+        |on: bool| format!("--restart-instances {on} --process-all-instances {on} --restart-stalled-instances {on}");
+    cloud.site.run(&format!("segment recovery north {}", rules(true)));
+    eventually(|| cloud.boots(&db), |now| *now == boots + 1);
+    assert_eq!(cloud.qemus(&db), [2]);
+    cloud.is_green();
+    cloud.site.run(&format!("segment recovery north {}", rules(false)));
+    cloud.delete(&db);
+}

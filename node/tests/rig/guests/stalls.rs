@@ -33,6 +33,20 @@ fn a_guest_that_qemu_has_paused_and_a_qemu_that_hangs_are_down_until_they_go_on(
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
+fn with_the_segments_switch_a_qemu_that_hangs_is_replaced_once_it_has_ended() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.run("segment recovery demo --restart-stalled-instances true");
+    let hung = qemu(&site, 1, "web");
+    site.sh(1, &format!("kill -STOP {hung}"));
+    fails_the_check(&site, "web is down");
+    until_within(DETECTED, || qemu(&site, 1, "web"), |pid| !pid.is_empty() && *pid != hung);
+    site.sh(1, &format!("! kill -0 {hung}"));
+    site.turns_green();
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_heartbeat_without_a_channel_or_without_a_first_answer_is_shown_as_not_watched() {
     let site = Site::armed();
     site.start(1, "bare", &guest("bare", ""));

@@ -1,4 +1,4 @@
-//! Findings where Nova and the agents differ: servers that do not run, and hosts that are back but down in Nova (L4).
+//! Findings where Nova and the agents differ: servers that do not run, hang or have run twice, and hosts that are back but down in Nova (L4).
 
 use super::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::health::protection::cloud::{ComputeStatus, ServerException};
@@ -29,6 +29,29 @@ pub(super) fn check(observations: &Observations, findings: &mut Findings) {
             // After a stop, the agent is quicker than the copy of Nova's list.
             findings.add(finding.after(if *has_task { TASK_GRACE } else { UNKNOWN_GRACE }));
         }
+    }
+}
+
+/// Reports what only the agents have seen: a QEMU that hangs, and a second copy that has ended.
+pub(super) fn check_processes(state: &State, observations: &Observations, findings: &mut Findings) {
+    for (host, servers) in &observations.servers {
+        for server in servers.iter().filter(|server| server.is_opted_in && state.is_server_stalled(host, server.id)) {
+            let text = format!("{} is stalled on {host}: its QEMU does not answer", server.name);
+            let advice = "Check its storage. If that works, 'openstack server reboot --hard {id}' restarts it.";
+            findings.add(Finding::new(Code::Down, Subject::guest(server.id, &server.name), text).advise(advice, []));
+        }
+    }
+    for (id, host) in state.second_copies() {
+        let listed = observations.servers.values().flatten().find(|server| server.id == id);
+        let name = listed.map_or_else(|| id.to_string(), |server| server.name.clone());
+        let text = format!("a second copy of {name} ran on {host} for a moment, and was stopped");
+        let finding = Finding::new(Code::SecondCopyRan, Subject::guest(id, &name), text).advise(
+            "Have its owner check its file systems. Then run 'quorumfence finding accept second_copy_ran {id} --reason TEXT'.",
+            [],
+        );
+        findings.add(finding.detail(&format!(
+            "If libvirt on {host} still lists the copy, run 'virsh undefine --keep-nvram {id}' there, which keeps its disks."
+        )));
     }
 }
 

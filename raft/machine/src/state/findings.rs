@@ -66,6 +66,9 @@ pub(super) fn change(state: &mut State, command: &Command, change: &FindingChang
         FindingChange::Accept { code, subject, reason, lasts } => {
             let until = lasts.map(|lasts| WallMillis(command.wall.0.saturating_add(lasts.0)));
             accept(state, &code, &subject, Acceptance { by: command.by.clone(), reason: reason.clone(), until })?;
+            if lasts.is_none() {
+                super::openstack::servers::second_copies::accepted(state, &code, &subject);
+            }
             FindingEvent::Accepted { code, subject, reason, lasts }
         }
         FindingChange::Reopen { code, subject } => {

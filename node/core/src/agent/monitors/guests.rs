@@ -49,12 +49,25 @@ fn is_unwatched(watch: GuestWatch, interval: Millis) -> bool {
     watch.is_unwatched(u32::try_from(BOOT_TIME.0 / interval.0.max(1)).unwrap_or(u32::MAX))
 }
 
+/// Returns the guests whose QEMU hangs while their storage works, if the segment restarts those.
+fn stalled_for_restart<E: AgentEnvironment>(shared: &Shared<E>) -> BTreeSet<InstanceId> {
+    if !shared.disks.is_switched_on(RecoverySwitch::RestartStalledInstances) {
+        return BTreeSet::new();
+    }
+    let mut hung = shared.hypervisor.hung_processes();
+    let found = shared.findings();
+    let is_storage_lost = found.storage.directories.values().any(|lost| !lost.is_empty());
+    hung.retain(|id| !is_storage_lost && found.stores.work_for(*id));
+    hung
+}
+
 /// Takes an inventory, and adds to it which guests ask for checks and never answer them.
 pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains: &mut [Domain]) {
     let MonitorReport { guests: paused, errors, .. } = shared.hypervisor.host_details().monitors;
     let now = shared.clock.now();
     let checks = shared.monitors.guests.as_ref();
     let timing = checks.map(|checks| checks.timing(shared)).unwrap_or_default();
+    let stalled = stalled_for_restart(shared);
     let segment_checks_all = shared.disks.is_switched_on(RecoverySwitch::CheckAllInstances);
     let found = &mut shared.findings().guests;
     let before = std::mem::replace(found, Findings { errors, ..Findings::default() });
@@ -63,7 +76,7 @@ pub(in crate::agent) fn listed<E: AgentEnvironment>(shared: &Shared<E>, domains:
         let is_asked_for = segment_checks_all || (domain.ha_enabled && domain.details.heartbeat);
         let checks = checks.filter(|checks| runs && (checks.checks_all || is_asked_for));
         let watch = checks.map(|_| before.watches.get(&id).copied().unwrap_or_default());
-        let hangs = watch.is_some_and(|watch| watch.is_hung(timing.threshold));
+        let hangs = stalled.contains(&id) || watch.is_some_and(|watch| watch.is_hung(timing.threshold));
         if domain.details.heartbeat && watch.is_some_and(|watch| is_unwatched(watch, timing.interval)) {
             domain.details.add_problem("a hang would go unnoticed: its QEMU guest agent does not answer the heartbeat");
         }
@@ -160,6 +173,9 @@ pub(in crate::agent) async fn is_alive<E: AgentEnvironment>(shared: &Shared<E>, 
     let state = domains.iter().find(|domain| domain.instance == id).map(|domain| domain.state);
     if state != Some(InstanceState::Running) || paused.is_some() {
         return Some(state.is_some_and(InstanceState::is_here) && paused != Some(FaultKind::Hung));
+    }
+    if stalled_for_restart(shared).contains(&id) {
+        return Some(false);
     }
     let hangs = |checks: &GuestChecks| {
         let threshold = checks.timing(shared).threshold;

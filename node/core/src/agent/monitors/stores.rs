@@ -49,6 +49,15 @@ impl Findings {
         self.in_use.get(&guest).is_some_and(|stores| !stores.is_disjoint(&self.failing))
     }
 
+    /// Returns whether each store of a running guest was reached at its last check.
+    pub(super) fn work_for(&self, guest: InstanceId) -> bool {
+        let works = |store: &Store| {
+            let is_reached = self.readings.get(store).is_some_and(|reading| reading.status == StoreStatus::Reached);
+            is_reached && !self.failing.contains(store)
+        };
+        self.in_use.get(&guest).is_some_and(|stores| stores.iter().all(works))
+    }
+
     /// Returns whether a running guest has a disk in a Ceph cluster that refuses this host.
     fn is_blocklisted_for(&self, guest: InstanceId) -> bool {
         let mut readings = self.in_use.get(&guest).into_iter().flatten().filter_map(|store| self.readings.get(store));
@@ -254,6 +263,9 @@ mod tests {
         let mut findings = Findings { in_use, ..Findings::default() };
         findings.record(device(1), StoreReading::with_problem(StoreStatus::Failed, "why"));
         assert_eq!(guests.map(|guest| findings.is_failing_for(guest)), [true, false]);
+        assert_eq!(guests.map(|guest| findings.work_for(guest)), [false, false], "the second was not checked");
+        findings.record(device(2), StoreReading::identified("a".into()));
+        assert_eq!(guests.map(|guest| findings.work_for(guest)), [false, true]);
     }
 
     #[test]

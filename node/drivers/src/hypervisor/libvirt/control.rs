@@ -1,5 +1,6 @@
 //! Carries out the agent's operations on guests, and keeps the files of the start guard.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -163,5 +164,9 @@ impl GuestControl for Libvirt {
 
     fn definitions(&self) -> Option<DefinitionReport> {
         lock(&self.seen).definitions.clone()
+    }
+
+    fn hung_processes(&self) -> BTreeSet<InstanceId> {
+        self.stalls.hung()
     }
 }

@@ -1,16 +1,16 @@
-//! Stall detection: finds protected guests whose QEMU or disks do not answer, or whose QEMU has stopped them by itself.
+//! Stall detection: finds protected guests and Nova's servers whose QEMU or disks do not answer, or whose QEMU has stopped them by itself.
 //!
 //! libvirt lists all of them as active. Only QEMU's monitor tells more, and a call to a hung one never returns. So the
 //! probes have their own connection and threads, and an inventory reads what they have found.
 
 mod queues;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorumfence_machine::{FaultKind, GuestFault, InstanceId, InstanceState};
+use quorumfence_machine::{Added, FaultKind, GuestFault, InstanceId, InstanceState};
 use virt::connect::Connect;
 use virt::domain::{DomainPausedReason, DomainState, DomainStateReason};
 use virt::error::ErrorNumber;
@@ -20,6 +20,7 @@ use self::queues::{BusyQueues, QueueWatch, STALL_TIME};
 use super::events::EventState;
 use super::session::ConnectionManager;
 use super::{Failure, lock, state};
+use crate::hypervisor::describe::NOVA_NAMESPACES;
 use crate::order::Domain;
 
 /// Time between two probes of a guest.
@@ -27,6 +28,9 @@ const INTERVAL: Duration = Duration::from_secs(15);
 
 /// A QEMU that leaves a probe unanswered for this long hangs. libvirt itself gives up waiting for a guest then.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// A QEMU that is silent for this long may be restarted. Storage that has failed has shown itself by then.
+const HANG_TIME: Duration = Duration::from_secs(60);
 
 /// Most probes at a time, hung ones included. libvirt serves five calls of a connection, and has 20 workers.
 const PROBES_MAX: usize = 4;
@@ -58,6 +62,12 @@ struct Probe {
     queues: QueueWatch,
     /// The disk or controller whose requests get no answer.
     stalled_device: Option<String>,
+    /// Whether its disk queues are read. That makes libvirt call a guest tainted, so Nova's servers are spared.
+    reads_queues: bool,
+    /// When libvirt was last asked, the guest had no job and no stalled disk.
+    was_idle: bool,
+    /// Neither of those explains the present silence.
+    is_unexplained: bool,
 }
 
 /// The result of one probe.
@@ -66,8 +76,8 @@ enum Answer {
     Fine,
     /// The guest runs, and these of its disk queues have unfinished requests.
     Runs(BusyQueues),
-    /// libvirt has given up waiting for an earlier call to QEMU.
-    Blocked,
+    /// libvirt has given up waiting for an earlier call to QEMU, which may be one that only reads.
+    Blocked { by_query: bool },
     /// The guest is paused in this run state.
     Paused(String),
     /// libvirt itself has not answered.
@@ -91,9 +101,10 @@ impl StallDetector {
         let mut probes = lock(&self.probes);
         let mut earlier = std::mem::take(&mut probes.guests);
         let is_exhausted = are_all_threads_stuck(&earlier, Instant::now());
-        for domain in domains.iter_mut().filter(|domain| domain.ha_enabled && domain.state == InstanceState::Running) {
+        for domain in domains.iter_mut() {
             let Some(is_paused) = steady.get(&domain.instance) else { continue };
             let mut probe = earlier.remove(&domain.instance).unwrap_or_default();
+            probe.reads_queues = domain.ha_enabled;
             probe.paused_as.take_if(|_| !is_paused);
             if *is_paused && probe.paused_as.is_none() && probe.silent_since.is_none() {
                 // It has just been paused, and need not wait for its turn.
@@ -115,14 +126,23 @@ impl StallDetector {
         }
     }
 
+    /// Returns the guests whose QEMU hangs for no reason that libvirt knows.
+    pub(super) fn hung(&self) -> BTreeSet<InstanceId> {
+        hung_alone(&lock(&self.probes).guests, Instant::now()).into_iter().collect()
+    }
+
     fn spawn(&self) -> bool {
         let link = Arc::clone(&self.link);
         let events = Arc::clone(&self.events);
         let probes = Arc::clone(&self.probes);
         let started = thread::Builder::new().name("qemu-probe".into()).spawn(move || {
-            while let Some(instance) = take_due(&probes) {
+            while let Some((instance, reads_queues)) = take_due(&probes) {
+                let note_job = |has_job| {
+                    lock(&probes).guests.entry(instance).and_modify(|probe| probe.note_job(has_job));
+                };
                 let answer =
-                    link.read(|connect| ask(connect, instance).unwrap_or(Answer::Fine)).unwrap_or(Answer::Unknown);
+                    link.read(|connect| ask(connect, instance, reads_queues, note_job).unwrap_or(Answer::Fine));
+                let answer = answer.unwrap_or(Answer::Unknown);
                 if lock(&probes).guests.get_mut(&instance).is_some_and(|probe| probe.finish(answer)) {
                     events.change.notify_one();
                 }
@@ -137,15 +157,23 @@ fn are_all_threads_stuck(probes: &BTreeMap<InstanceId, Probe>, now: Instant) -> 
     probes.values().filter(|probe| probe.is_in_flight && probe.is_silent(now)).count() >= PROBES_MAX
 }
 
+/// Several QEMUs that fall silent together wait for something that they share, and a restart would cure none.
+fn hung_alone(probes: &BTreeMap<InstanceId, Probe>, now: Instant) -> Option<InstanceId> {
+    let silent = Vec::from_iter(probes.iter().filter(|(_, probe)| probe.is_silent(now)));
+    let [(instance, probe)] = silent[..] else { return None };
+    let has_lasted = probe.silent_since.is_some_and(|since| now - since >= HANG_TIME);
+    (has_lasted && probe.is_unexplained).then_some(*instance)
+}
+
 /// Begins the next probe. Without one, the calling thread is to end.
-fn take_due(probes: &Mutex<Probes>) -> Option<InstanceId> {
+fn take_due(probes: &Mutex<Probes>) -> Option<(InstanceId, bool)> {
     let mut probes = lock(probes);
     let Some((instance, probe)) = probes.guests.iter_mut().find(|(_, probe)| probe.is_due()) else {
         probes.threads -= 1;
         return None;
     };
     probe.begin(Instant::now());
-    Some(*instance)
+    Some((*instance, probe.reads_queues))
 }
 
 impl Probe {
@@ -156,7 +184,17 @@ impl Probe {
     fn begin(&mut self, now: Instant) {
         self.began = Some(now);
         self.is_in_flight = true;
-        self.silent_since.get_or_insert(now);
+        if self.silent_since.is_none() {
+            self.silent_since = Some(now);
+            // libvirt may not even say whether it has a job, since it asks QEMU about one.
+            self.is_unexplained = false;
+        }
+    }
+
+    /// Takes libvirt's word on jobs, from right before QEMU is asked.
+    fn note_job(&mut self, has_job: bool) {
+        self.was_idle = !has_job && self.stalled_device.is_none();
+        self.is_unexplained = self.was_idle;
     }
 
     /// Returns whether the answer changes what is reported.
@@ -166,11 +204,12 @@ impl Probe {
         if matches!(answer, Answer::Unknown) && before.is_some() {
             return false;
         }
-        self.silent_since.take_if(|_| !matches!(answer, Answer::Blocked));
+        self.silent_since.take_if(|_| !matches!(answer, Answer::Blocked { .. }));
+        self.is_unexplained = self.was_idle && matches!(answer, Answer::Blocked { by_query: true });
         let (paused_as, busy) = match answer {
             Answer::Paused(run_state) => (Some(run_state), BusyQueues::new()),
             Answer::Runs(busy) => (None, busy),
-            Answer::Fine | Answer::Blocked | Answer::Unknown => (None, BusyQueues::new()),
+            Answer::Fine | Answer::Blocked { .. } | Answer::Unknown => (None, BusyQueues::new()),
         };
         self.paused_as = paused_as;
         self.stalled_device = self.queues.update(busy, Instant::now());
@@ -215,8 +254,21 @@ pub(super) fn steady(connect: &Connect, domains: &[Domain]) -> Result<BTreeMap<I
             found.insert(InstanceId(guest.uuid()?.into_bytes()), is_paused);
         }
     }
-    let running = domains.iter().filter(|domain| domain.ha_enabled && domain.state == InstanceState::Running);
-    Ok(running.filter_map(|domain| Some((domain.instance, *found.get(&domain.instance)?))).collect())
+    let mut steady = BTreeMap::new();
+    for domain in domains.iter().filter(|domain| domain.state == InstanceState::Running) {
+        let Some(&is_paused) = found.get(&domain.instance) else { continue };
+        // Nova shows a server that is paused.
+        if domain.ha_enabled || (!is_paused && domain.definition.contains(NOVA_NAMESPACES)) {
+            steady.insert(domain.instance, is_paused);
+        }
+    }
+    Ok(steady)
+}
+
+/// Returns the servers of Nova that [`StallDetector::mark`] has found stalled. Their rows do not reach the log.
+pub(super) fn stalled_servers(domains: &[Domain]) -> Added<BTreeSet<InstanceId>> {
+    let stalled = domains.iter().filter(|domain| !domain.ha_enabled && !domain.details.stall.is_empty());
+    Added(stalled.map(|domain| domain.instance).collect())
 }
 
 /// `None` if the guest is neither running nor paused for no known reason.
@@ -230,20 +282,36 @@ fn is_paused_unexplained(guest: &virt::domain::Domain) -> Option<bool> {
 }
 
 /// Blocks for as long as QEMU does.
-fn ask(connect: &Connect, instance: InstanceId) -> Option<Answer> {
+fn ask(connect: &Connect, instance: InstanceId, reads_queues: bool, note_job: impl Fn(bool)) -> Option<Answer> {
     let guest = state::find(connect, instance).ok()??;
     let command = |text: &str| guest.qemu_monitor_command(text, 0);
-    let answer = if is_paused_unexplained(&guest)? {
+    let read_running = || -> Result<Answer, virt::error::Error> {
+        let has_job = guest.job_info()?.r#type != sys::VIR_DOMAIN_JOB_NONE.cast_signed();
+        let definition = guest.xml_desc(0)?;
+        // A block copy or commit, as in Nova's live snapshot, shows only in the definition.
+        note_job(has_job || definition.contains("<mirror "));
+        // The statistics show whether QEMU answers at all, also for a guest without a virtio disk.
+        guest.block_stats("")?;
+        if reads_queues { queues::read(&definition, command).map(Answer::Runs) } else { Ok(Answer::Fine) }
+    };
+    let answer = if is_paused_unexplained(&guest)? && reads_queues {
         command(r#"{"execute":"query-status"}"#).map(|reply| run_state(&reply).map_or(Answer::Fine, Answer::Paused))
     } else {
-        // The statistics show whether QEMU answers at all, also for a guest without a virtio disk.
-        guest.block_stats("").and_then(|_| queues::read(&guest.xml_desc(0)?, command)).map(Answer::Runs)
+        read_running()
     };
     Some(match answer {
         Ok(answer) => answer,
-        Err(error) if error.code() == ErrorNumber::OperationTimeout.into() => Answer::Blocked,
+        Err(error) if error.code() == ErrorNumber::OperationTimeout.into() => {
+            Answer::Blocked { by_query: is_held_by_query(error.message()) }
+        }
         Err(_) => Answer::Fine,
     })
+}
+
+/// Reads libvirt's "cannot acquire state change lock (held by monitor=remoteDispatchDomainBlockStats)".
+fn is_held_by_query(message: &str) -> bool {
+    let holder = message.split_once("monitor=").and_then(|(_, rest)| rest.split([' ', ')']).next());
+    holder.is_some_and(|call| !call.contains("Job") && ["Stats", "GetBlockInfo"].iter().any(|end| call.ends_with(end)))
 }
 
 /// Returns the run state in a reply to `query-status`, unless the guest runs.
@@ -291,11 +359,37 @@ mod tests {
         let mut probe = Probe::default();
         let first = Instant::now();
         probe.begin(first);
-        probe.finish(Answer::Blocked);
+        probe.finish(Answer::Blocked { by_query: true });
         probe.begin(first + INTERVAL);
         assert_eq!([INTERVAL, SILENCE_MAX].map(|later| probe.stall(first + later).is_some()), [false, true]);
         probe.finish(Answer::Fine);
         assert_eq!(probe.stall(first + SILENCE_MAX), None);
+    }
+
+    #[test]
+    fn a_qemu_is_hung_only_if_it_is_silent_alone_and_without_a_job() {
+        let began = Instant::now();
+        let silent = |has_job: Option<bool>| {
+            let mut probe = Probe::default();
+            probe.note_job(false);
+            probe.begin(began);
+            has_job.into_iter().for_each(|has_job| probe.note_job(has_job));
+            probe
+        };
+        let hung = |probes: Vec<Probe>, after| {
+            hung_alone(&(1..).map(|number| InstanceId([number; 16])).zip(probes).collect(), began + after).is_some()
+        };
+        assert!(hung(vec![silent(Some(false)), Probe::default()], HANG_TIME));
+        assert!(!hung(vec![silent(Some(false))], SILENCE_MAX));
+        assert!(!hung(vec![silent(Some(true))], HANG_TIME));
+        assert!(!hung(vec![silent(None)], HANG_TIME), "libvirt has not said whether it has a job");
+        assert!(!hung(vec![silent(Some(false)), silent(Some(false))], HANG_TIME));
+        for (holder, is_hung) in [("ConnectGetAllDomainStats", true), ("DomainSnapshotCreateXML", false)] {
+            let message = format!("cannot acquire state change lock (held by monitor=remoteDispatch{holder})");
+            let mut probe = silent(None);
+            probe.finish(Answer::Blocked { by_query: is_held_by_query(&message) });
+            assert_eq!(hung(vec![probe], HANG_TIME), is_hung, "{holder}");
+        }
     }
 
     #[test]

@@ -79,6 +79,7 @@ impl Upkeep<'_> {
         let report = DefinitionReport {
             leftovers: at_rest.map(|domain| domain.instance).collect(),
             records: snapshots::list(connect)?,
+            ..DefinitionReport::default()
         };
         let listed = BTreeSet::from_iter(domains.iter().map(|domain| domain.instance));
         let set_aside = aside::guests(self.files).into_iter().filter(|id| !listed.contains(id));

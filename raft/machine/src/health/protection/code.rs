@@ -71,6 +71,8 @@ codes! {
         "A controller with a wrong state may leave a guest down, or let it start twice.";
     StaleRecord = "stale_record", Guest, "guests were recovered on outdated disks",
         "It may lack its last writes, and what it writes now can damage the image that has them.";
+    SecondCopyRan = "second_copy_ran", Guest, "servers have had a second copy",
+        "Two copies that write to one disk can damage its file systems, and the server may not notice.";
     Down = "down", Guest, "guests are down",
         "It is protected, and its owner did not stop it.";
     AgentRefused = "agent_refused", Host, "agents are refused",

@@ -15,6 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::added::Added;
 use crate::command::{AgentReport, InstanceReport, postdates};
 use crate::definitions::{
     Comparison, DefinitionReport, Departure, HostDefinitions, RAN_HERE_LAST, RecordedDisks, SnapshotRecords,
@@ -26,6 +27,7 @@ use crate::outcome::{InstanceState, Refusal};
 use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::indexed::Grouped;
+use crate::state::openstack::servers::second_copies;
 use crate::state::{Assignment, Instance, State, findings};
 use crate::token::{LogIndex, Token};
 use crate::version::Version;
@@ -182,9 +184,13 @@ impl State {
     }
 
     /// Changes the row of a host. A row that says nothing is not kept.
-    fn edit_definitions(&mut self, host: &HostId, edit: impl FnOnce(&mut HostDefinitions)) {
-        let empty =
-            HostDefinitions { host: host.clone(), report: DefinitionReport::default(), departures: BTreeMap::new() };
+    pub(in crate::state) fn edit_definitions(&mut self, host: &HostId, edit: impl FnOnce(&mut HostDefinitions)) {
+        let empty = HostDefinitions {
+            host: host.clone(),
+            report: DefinitionReport::default(),
+            departures: BTreeMap::new(),
+            second_copies: Added::default(),
+        };
         let mut row = self.definitions.get(host).unwrap_or(&empty).clone();
         edit(&mut row);
         if row == empty {
@@ -206,7 +212,11 @@ pub(in crate::state) fn store_report(
     if sender.agent.as_ref().is_none_or(|agent| agent.boot != boot) {
         return Err(Rejected::WrongBoot(host.clone()));
     }
+    let known = state.definitions_on(host).map(|row| row.report.stopped_copies.clone()).unwrap_or_default();
     state.edit_definitions(host, |row| row.report.clone_from(report));
+    for server in report.stopped_copies.difference(&known) {
+        second_copies::note(state, host, *server);
+    }
     Ok((Reply::Done, Vec::new()))
 }
 

@@ -5,6 +5,7 @@
 
 pub(in crate::state) mod drain;
 mod locks;
+pub(in crate::state) mod second_copies;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -83,6 +84,12 @@ impl State {
         }
     }
 
+    /// Returns whether a server runs on a living host whose agent says that its QEMU does not answer.
+    pub fn is_server_stalled(&self, host: &HostId, server: InstanceId) -> bool {
+        self.definitions_on(host).is_some_and(|row| row.report.stalled_servers.contains(&server))
+            && self.runs_server(host, server)
+    }
+
     /// Returns the living hosts whose agents list a server as running.
     pub fn hosts_running(&self, server: InstanceId) -> impl Iterator<Item = &HostId> {
         let runs = move |host: &&Host| self.live_servers(host).is_some_and(|listed| listed.running.contains(&server));
@@ -140,13 +147,7 @@ pub(in crate::state) fn reported(state: &mut State, name: &HostId, before: Optio
     let ran = before.and_then(AgentFacts::servers).map(|earlier| earlier.running.clone()).unwrap_or_default();
 
     let gone = state.departed(host).filter(|server| is_same_boot && ran.contains(server) && !listed.has(server));
-    let stopped_copies =
-        gone.filter(|server| state.runs_server_elsewhere(name, **server)).map(|server| Event::InstanceChanged {
-            instance: *server,
-            host: name.clone(),
-            what: GuestEvent::CopyStopped { was_only: false },
-        });
-    let events = stopped_copies.collect();
+    let stopped_copies = Vec::from_iter(gone.copied().filter(|server| state.runs_server_elsewhere(name, *server)));
 
     // Only nova-compute starts servers, and it takes its orders in turn. A second copy shows nothing.
     let is_watched = !host.service.servers.departed.is_empty() && host.up_boot().is_some();
@@ -160,6 +161,12 @@ pub(in crate::state) fn reported(state: &mut State, name: &HostId, before: Optio
     }
     forget_empty_queue(state, name);
     take_off_down_lists(state, |server| listed.running.contains(server));
+    let mut events = Vec::new();
+    for instance in stopped_copies {
+        second_copies::note(state, name, instance);
+        let what = GuestEvent::CopyStopped { was_only: false };
+        events.push(Event::InstanceChanged { instance, host: name.clone(), what });
+    }
     events
 }
 

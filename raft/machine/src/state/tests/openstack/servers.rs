@@ -84,6 +84,7 @@ fn an_evacuated_server_is_in_doubt_on_its_old_host_until_that_has_served_for_a_w
     assert!(problems(&rig)[0].contains("is running on host1 and host2"), "{:?}", problems(&rig));
     rig.clock += 400_000;
     assert_eq!(lists(&mut rig, 1, 11, &[]), [format!("instance {} on host1: a second copy was stopped", instance(1))]);
+    assert_eq!(Vec::from_iter(rig.state.second_copies()), [(instance(1), &host(1))]);
     assert_eq!(location(&rig, 11, 1), Location::Migrated);
 
     lists(&mut rig, 1, 11, &[7]);
@@ -249,4 +250,28 @@ fn servers_that_wait_for_nova_have_their_names_and_the_cause() {
     inputs.observations.cloud.names.insert(instance(1), "web".into());
     let present = health(&rig.state, &inputs, &Default::default(), &History::default()).present;
     assert_eq!(present.outages[0].reason.text, "web waits for Nova, which does not list the servers of host1");
+}
+
+#[test]
+fn a_second_copy_is_kept_until_its_finding_is_accepted_and_the_next_one_ends_that_acceptance() {
+    use crate::definitions::DefinitionReport;
+    use crate::findings::FindingChange;
+    use crate::time::WallMillis;
+
+    let mut rig = site();
+    let report = |rig: &mut Rig, copies: &[u8]| {
+        let stopped_copies = Added(copies.iter().map(|number| instance(*number)).collect());
+        let report = DefinitionReport { stopped_copies, ..DefinitionReport::default() };
+        rig.ok(Change::Definitions { host: host(2), boot: boot(2), report });
+    };
+    let (code, subject) = (String::from("second_copy_ran"), instance(1).to_string());
+    for _ in 0..2 {
+        report(&mut rig, &[1]);
+        report(&mut rig, &[]);
+        assert_eq!(Vec::from_iter(rig.state.second_copies()), [(instance(1), &host(2))]);
+        assert!(rig.state.acceptance(&code, &subject, WallMillis(0)).is_none());
+        let (code, subject) = (code.clone(), subject.clone());
+        rig.ok(Change::Finding(FindingChange::Accept { code, subject, reason: "checked".into(), lasts: None }));
+        assert_eq!(rig.state.second_copies().count(), 0);
+    }
 }
