@@ -74,6 +74,9 @@ impl From<RestartStep> for pb::RestartStep {
     fn from(step: RestartStep) -> Self {
         let kind = match step {
             RestartStep::Mark(mark) => Kind::Mark(mark),
+            RestartStep::MarkWithAttempts(mark, attempts) => {
+                Kind::MarkWithAttempts(pb::restart_step::MarkWithAttempts { mark, attempts })
+            }
             RestartStep::Intent(life) => Kind::IntentLifeMs(life.0),
             RestartStep::NotTaken => Kind::NotTaken(pb::Unit {}),
             RestartStep::Runs(mark) => Kind::Runs(mark),
@@ -88,6 +91,7 @@ impl TryFrom<pb::RestartStep> for RestartStep {
     fn try_from(message: pb::RestartStep) -> Result<Self, Error> {
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::Mark(mark) => Self::Mark(mark),
+            Kind::MarkWithAttempts(step) => Self::MarkWithAttempts(step.mark, step.attempts),
             Kind::IntentLifeMs(life) => Self::Intent(Millis(life)),
             Kind::NotTaken(pb::Unit {}) => Self::NotTaken,
             Kind::Runs(mark) => Self::Runs(mark),

@@ -2,12 +2,18 @@
 
 use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions};
 use quorumfence_machine::switches::{RecoverySwitch, SegmentSwitches, SwitchPatch};
-use quorumfence_machine::{Added, Change, Event, EventRecord, InstanceId, PolicyChange, PolicyEvent, Record, Segment};
+use quorumfence_machine::{
+    Added, Change, Event, EventRecord, InstanceId, LogIndex, PolicyChange, PolicyEvent, Record, RestartStep, Segment,
+};
 
 pub(super) fn changes() -> Vec<Change> {
     let patch =
         SwitchPatch { on: [RecoverySwitch::StayInSegment].into(), off: [RecoverySwitch::CheckAllInstances].into() };
-    vec![Change::Policy(PolicyChange::Switches { segment: Segment::default().id, patch })]
+    let step = RestartStep::MarkWithAttempts("req-1".into(), 5);
+    vec![
+        Change::Policy(PolicyChange::Switches { segment: Segment::default().id, patch }),
+        Change::InstanceRestart { notification: LogIndex(8), after: LogIndex(9), step },
+    ]
 }
 
 /// `earlier` lends an event its envelope.

@@ -15,6 +15,7 @@ mod dependencies;
 mod details;
 pub mod diagnostics;
 pub mod drain;
+mod evacuate;
 pub mod inventory;
 mod locate;
 pub mod masakari;
@@ -35,26 +36,24 @@ mod tags;
 mod tls;
 pub mod traffic;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use hyper::{Method, StatusCode};
+use hyper::Method;
 use quorumfence_machine::{
     Aggregate, CutOffMove, Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Restore, Rules,
     SurveyWork, WallMillis,
 };
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use self::departures::EvacuationLists;
 use self::details::RootDisks;
-use self::messages::{
-    ComputeHost, Evacuate, EvacuateWithDisk, MarkDown, Migration, Migrations, OnSharedStorage, OneServer, Server,
-    Servers, Services, Target, TokenInfo,
-};
+use self::evacuate::Choice;
+use self::messages::{ComputeHost, MarkDown, Migration, Migrations, OneServer, Server, Servers, Services, TokenInfo};
 use self::orders::OrderChecks;
 use self::pages::{PAGE, PAGES_MAX};
 use self::reading::{accepted, instance, judge, lacked_a_host, never_left, plain, state, state_of_broken};
-use self::retarget::Retry;
 pub use self::session::Source;
 use self::session::{Error, Session};
 use crate::order::{CallOutcome, EvacuationStatus, Evacuator, SendDeadline};
@@ -127,32 +126,17 @@ impl Evacuator for Nova {
         send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> CallOutcome {
-        // Each step before the call gets half of the time that is left, at most.
-        let end = Instant::now() + deadline;
-        let half = || end.saturating_duration_since(Instant::now()) / 2;
-        let send_deadline = send_deadline.under(work.token);
-        if work.is_retry {
-            let prepared = timeout(half(), self.prepare_retry(work, &send_deadline)).await;
-            if to_outcome("prepare a retry", &work.host, prepared) == Outcome::Observed(Retry::Later) {
-                return CallOutcome::NotSent;
-            }
-        }
-        let host = match to {
-            // The only microversion that keeps a host's disk would skip the scheduler for a host that is named.
-            None if !work.is_retry || work.takes_disk => None,
-            None => match to_outcome("choose a target", &work.host, timeout(half(), self.other_target(work)).await) {
-                Outcome::Observed(host) => host,
-                Outcome::Refused(_) | Outcome::Unknown(_) => None,
-            },
-            // Nova wants the name as it writes it.
-            Some(to) => match to_outcome("ask for", to, timeout(half(), self.compute_host(to)).await) {
-                Outcome::Observed(service) => Some(service.host),
-                Outcome::Refused(refusal) => return CallOutcome::Refused(refusal),
-                Outcome::Unknown(_) => return CallOutcome::NotSent,
-            },
-        };
-        let answer = timeout_at(end, self.try_evacuate(work, Target { host }, &send_deadline)).await;
-        called("evacuate", &work.host, answer)
+        self.evacuate_to(work, to.map_or(Choice::Scheduler, Choice::Host), send_deadline, deadline).await
+    }
+
+    async fn evacuate_among(
+        &self,
+        work: &EvacuateWork,
+        hosts: &BTreeSet<HostId>,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> CallOutcome {
+        self.evacuate_to(work, Choice::Among(hosts), send_deadline, deadline).await
     }
 
     async fn restore(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<bool> {
@@ -223,38 +207,6 @@ impl Nova {
             }
         };
         Outcome::Observed(found.map(User::from))
-    }
-
-    async fn try_evacuate(
-        &self,
-        work: &EvacuateWork,
-        target: Target,
-        send_deadline: &SendDeadline,
-    ) -> Result<(), Error> {
-        self.make_movable(work, send_deadline).await?;
-        let answer = self.order_evacuation(work, target.clone(), send_deadline).await;
-        // A call that was refused has had no effect, so the intent is still good for one.
-        if answer.as_ref().is_err_and(|error| error.has_status(StatusCode::CONFLICT))
-            && self.clear_conflict(work, send_deadline).await
-        {
-            return self.order_evacuation(work, target, send_deadline).await;
-        }
-        answer
-    }
-
-    async fn order_evacuation(
-        &self,
-        work: &EvacuateWork,
-        target: Target,
-        send_deadline: &SendDeadline,
-    ) -> Result<(), Error> {
-        let path = format!("/servers/{}/action", work.instance);
-        let to = (&Method::POST, path.as_str());
-        if work.takes_disk {
-            let order = EvacuateWithDisk { evacuate: OnSharedStorage { is_shared: true, target } };
-            return self.session.change(to, Some("compute 2.13"), &order, send_deadline).await;
-        }
-        self.session.change(to, None, &Evacuate { evacuate: target }, send_deadline).await
     }
 
     /// A service that operators have disabled keeps their reason.

@@ -1,5 +1,6 @@
 //! Cloud interfaces: evacuation, opt-in tags, compute services and restarts.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +48,18 @@ pub trait Evacuator: Send + Sync + 'static {
         send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> impl Future<Output = CallOutcome> + Send;
+
+    /// Like [`Self::evacuate`], to one of these hosts that the cloud's scheduler accepts. Where no safe call can name a
+    /// host, the cloud chooses among all.
+    fn evacuate_among(
+        &self,
+        work: &EvacuateWork,
+        _hosts: &BTreeSet<HostId>,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> impl Future<Output = CallOutcome> + Send {
+        self.evacuate(work, None, send_deadline, deadline)
+    }
 
     /// Takes the next step towards the state that a moved instance had before, and returns whether it has that state.
     fn restore(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
@@ -143,6 +156,36 @@ pub trait Restarter: Send + Sync + 'static {
         send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> impl Future<Output = CallOutcome> + Send;
+
+    /// Like [`Self::condition`], but an instance in ERROR may have the remedy too, if no move was tried since it last
+    /// ran on its host. The caller MUST know that no other host has it.
+    fn condition_also_in_error(
+        &self,
+        work: &RestartWork,
+        deadline: Duration,
+    ) -> impl Future<Output = Outcome<Condition>> + Send {
+        self.condition(work, deadline)
+    }
+
+    /// Reads the number of restart attempts that an instance asks for, if it does. Changes nothing.
+    fn own_attempts(
+        &self,
+        _work: &RestartWork,
+        _deadline: Duration,
+    ) -> impl Future<Output = Outcome<Option<u32>>> + Send {
+        std::future::ready(Outcome::Observed(None))
+    }
+
+    /// Like [`Self::remedy`], but a migration goes to one of these hosts.
+    fn remedy_among(
+        &self,
+        work: &RestartWork,
+        _hosts: &BTreeSet<HostId>,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> impl Future<Output = CallOutcome> + Send {
+        self.remedy(work, send_deadline, deadline)
+    }
 }
 
 /// The status of a crashed instance. A mark identifies the last action on it.

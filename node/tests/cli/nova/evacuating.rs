@@ -203,3 +203,25 @@ mod gate {
         assert!(explained.contains("1 instance(s) of Nova stay: a disk of it is on the dead host"), "{explained}");
     }
 }
+
+#[test]
+#[ignore = "needs Nova and Keystone"]
+fn servers_that_are_to_stay_in_their_segment_pass_over_an_emptier_host_outside_it() {
+    let mut site = Site::open("nova", "credential");
+    for line in [
+        "segment create south --instances nova",
+        "host set cmp-3 --segment south",
+        "segment set north --minimum-healthy 0",
+        "segment recovery north --stay-in-segment true",
+    ] {
+        site.lab.must(&line.split(' ').collect::<Vec<_>>());
+    }
+    let servers: [String; 2] = ["web", "db"].map(|name| site.cloud.ask(&format!("boot_volume/cmp-1/{name}")));
+    for name in ["one", "two", "three"] {
+        site.cloud.boot("cmp-2", name);
+    }
+    site.fail_first_host();
+    let guests = site.recovered();
+    assert_eq!(servers.each_ref().map(|server| guests["cmp-2"][server].as_str()), ["running"; 2]);
+    check_each_was_asked_for_once(&site, servers);
+}

@@ -63,3 +63,28 @@ fn a_server_that_crashes_is_rebooted_once_and_moved_when_it_does_so_again() {
     assert_eq!(guests.values().filter_map(|there| there.get(&web)).collect::<Vec<_>>(), ["running"]);
     assert_eq!(site.cloud.calls(), vec![(web, 202); 3], "two reboots and a migration");
 }
+
+#[test]
+#[ignore = "needs Nova and Keystone"]
+fn with_their_switches_a_server_in_error_is_rebooted_and_its_own_attempts_move_it_within_its_segment() {
+    let site = Site::with_hosts("nova-shared-disks", "credential", &["cmp-1", "cmp-2", "cmp-3", "cmp-4"]);
+    let run = |line: &str| site.lab.must(&line.split(' ').collect::<Vec<_>>());
+    run("segment create south --instances nova");
+    run("host set cmp-2 --segment south");
+    run("host set cmp-3 --segment south");
+    run("segment recovery north --restart-instances true --process-all-instances true --stay-in-segment true");
+    run("segment recovery north --own-restart-attempts true --restart-instances-in-error-state true");
+    let [broken, restless] = ["broken", "restless"].map(|name| site.cloud.boot("cmp-1", name));
+    // The scheduler would choose an empty host.
+    site.cloud.boot("cmp-4", "ballast");
+    site.cloud.ask::<()>(&format!("make/{broken}/broken"));
+    site.cloud.ask::<()>(&format!("tag/{restless}/quorumfence:max-restart-attempts/0"));
+    for server in [&broken, &restless] {
+        site.cloud.ask::<()>(&format!("crash/{server}"));
+        report(&site, server, &now()).expect("it is taken");
+    }
+    site.wait_for_event(&format!("{broken} runs again"));
+    site.wait_for_event(&format!("{restless} runs again, on another host"));
+    let guests = site.cloud.guests();
+    assert_eq!([&guests["cmp-1"][&broken], &guests["cmp-4"][&restless]], ["running"; 2]);
+}

@@ -32,6 +32,11 @@ pub struct Restart {
     pub after_host_failure: Added<bool>,
 }
 
+impl Restart {
+    /// The most restart attempts that a server may ask for.
+    pub const OWN_ATTEMPTS_MAX: u32 = 10;
+}
+
 /// What Nova is asked for. Each is one call, so no leader's death leaves an instance stopped half-way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Remedy {
@@ -54,6 +59,8 @@ pub enum RestartStep {
     Runs(String),
     /// Nothing more is to be done.
     End(RestartEnding),
+    /// As `Mark`, in a segment whose servers may have their own number of attempts. This is the number for this one.
+    MarkWithAttempts(String, u32),
 }
 
 /// The result of a crash report.

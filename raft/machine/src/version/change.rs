@@ -14,6 +14,7 @@ use crate::findings::FindingChange;
 use crate::guest::StateUpload;
 use crate::integration::{IntegrationChange, NotifyTarget, TargetKind};
 use crate::key_rotation::KeyStep;
+use crate::openstack::restart::RestartStep;
 use crate::outcome::Outcome;
 use crate::placement::PlacementChange;
 use crate::state::Settings;
@@ -23,6 +24,9 @@ impl Change {
     #[expect(clippy::too_many_lines, reason = "one arm per change reads best in one table")]
     pub fn since(&self) -> Version {
         match self {
+            Self::InstanceRestart { notification: _, after: _, step: RestartStep::MarkWithAttempts(..) } => {
+                Version::HAS_SWITCHES
+            }
             Self::ClusterUpgrade { to: _ }
             | Self::Arm { reason: _ }
             | Self::Disarm { reason: _ }

@@ -1,12 +1,14 @@
 //! The cloud as executors call it: with each host under the name of its compute service, and with deadlines that grow
 //! while Nova is slow.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorumfence_drivers::order::{
     CallOutcome, ComputeServices, Condition, Consent, EvacuationStatus, Evacuator, Locator, Restarter, SendDeadline,
     Whereabouts,
 };
+use quorumfence_machine::switches::RecoverySwitch;
 use quorumfence_machine::{
     Aggregate, CutOffMove, DesiredService, Ending, EvacuateWork, Host, HostId, InstanceId, NovaInstance, Outcome,
     RestartWork, Rules, ServiceState, ServiceWork, SurveyWork, TagsWork,
@@ -116,7 +118,24 @@ impl<'a, E: Environment> Cloud<'a, E> {
         send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> CallOutcome {
-        self.nova.evacuate(&self.evacuation(work), to.map(|to| self.name(to)).as_ref(), send_deadline, deadline).await
+        let in_nova = self.evacuation(work);
+        match (to, self.allowed_targets(&work.host)) {
+            (None, Some(hosts)) => self.nova.evacuate_among(&in_nova, &hosts, send_deadline, deadline).await,
+            (to, _) => self.nova.evacuate(&in_nova, to.map(|to| self.name(to)).as_ref(), send_deadline, deadline).await,
+        }
+    }
+
+    /// Returns the compute services of a host's segment, if its servers are to stay in that.
+    fn allowed_targets(&self, host: &HostId) -> Option<BTreeSet<HostId>> {
+        self.shared.replica.read(|state| {
+            let segment =
+                state.segment_of(host).filter(|_| state.is_switched_on(host, RecoverySwitch::StayInSegment))?;
+            let members = Vec::from_iter(state.hosts().filter(|member| member.segment() == Some(&segment.id)));
+            // Nova needs a minute to miss a host, and would send an order to one that has died too.
+            let has_living = members.iter().any(|member| member.id != *host && member.up_boot().is_some());
+            let targets = members.into_iter().filter(|member| !has_living || member.up_boot().is_some());
+            Some(targets.map(Host::compute_id).collect())
+        })
     }
 
     pub(super) async fn restore(&self, work: &EvacuateWork) -> Outcome<bool> {
@@ -145,7 +164,18 @@ impl<'a, E: Environment> Cloud<'a, E> {
     }
 
     pub(super) async fn condition(&self, work: &RestartWork) -> Outcome<Condition> {
-        self.nova.condition(&RestartWork { host: self.name(&work.host), ..work.clone() }, self.poll_deadline()).await
+        let may_be_in_error = self.shared.replica.read(|state| {
+            state.is_switched_on(&work.host, RecoverySwitch::RestartInstancesInErrorState)
+                && !state.may_have_server_elsewhere(&work.host, work.restart.instance)
+        });
+        if may_be_in_error {
+            return self.nova.condition_also_in_error(&self.restart(work), self.poll_deadline()).await;
+        }
+        self.nova.condition(&self.restart(work), self.poll_deadline()).await
+    }
+
+    pub(super) async fn own_attempts(&self, work: &RestartWork) -> Outcome<Option<u32>> {
+        self.nova.own_attempts(&self.restart(work), self.poll_deadline()).await
     }
 
     pub(super) async fn remedy(
@@ -154,7 +184,14 @@ impl<'a, E: Environment> Cloud<'a, E> {
         send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> CallOutcome {
-        self.nova.remedy(&RestartWork { host: self.name(&work.host), ..work.clone() }, send_deadline, deadline).await
+        match self.allowed_targets(&work.host) {
+            Some(hosts) => self.nova.remedy_among(&self.restart(work), &hosts, send_deadline, deadline).await,
+            None => self.nova.remedy(&self.restart(work), send_deadline, deadline).await,
+        }
+    }
+
+    fn restart(&self, work: &RestartWork) -> RestartWork {
+        RestartWork { host: self.name(&work.host), ..work.clone() }
     }
 
     fn poll_deadline(&self) -> Duration {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_drivers::order::{CallOutcome, Condition, SendDeadline};
+use quorumfence_machine::switches::RecoverySwitch;
 use quorumfence_machine::{Change, LogIndex, Outcome, RestartStep, RestartWork};
 use quorumfence_raft::{Clock, Runtime};
 
@@ -24,7 +25,12 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWor
     let (clock, polled_at, max_age) = (shared.clock.clone(), shared.clock.now(), POLL_MAX_AGE + nova.slack());
     let is_fresh = SendDeadline::new(move || Duration::from(clock.now() - polled_at) < max_age);
     let step = match nova.condition(&work).await {
-        Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => RestartStep::Mark(mark),
+        Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => {
+            let Some(step) = first_step(&shared, &nova, &work, mark).await else {
+                return E::Runtime::sleep(POLL_INTERVAL).await;
+            };
+            step
+        }
         Outcome::Observed(Condition::Untouched { .. }) if is_due => return call(&shared, &nova, &work, is_fresh).await,
         Outcome::Observed(Condition::Runs { mark }) => RestartStep::Runs(mark),
         Outcome::Observed(Condition::Ended(ending)) => RestartStep::End(ending),
@@ -34,6 +40,20 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWor
         Outcome::Refused(_) => return E::Runtime::sleep(REFUSED_PAUSE).await,
     };
     log::report_result(&shared, change(&work, work.restart.last_step, step)).await;
+}
+
+/// Returns `None` if the instance may have its own number of attempts, and Nova has not told it.
+async fn first_step<E: Environment>(
+    shared: &Shared<E>,
+    nova: &Cloud<'_, E>,
+    work: &RestartWork,
+    mark: String,
+) -> Option<RestartStep> {
+    if !shared.replica.read(|state| state.is_switched_on(&work.host, RecoverySwitch::OwnRestartAttempts)) {
+        return Some(RestartStep::Mark(mark));
+    }
+    let Outcome::Observed(own) = nova.own_attempts(work).await else { return None };
+    Some(RestartStep::MarkWithAttempts(mark, own.unwrap_or(work.rules.max_restart_attempts)))
 }
 
 /// Calls Nova once, under an intent. The next poll shows the outcome, unless the call certainly had no effect.

@@ -1,13 +1,15 @@
 //! Restart of a server that crashed on a healthy host. Its action list shows what we or its owner have done since.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::{Method, StatusCode};
-use quorumfence_machine::{Outcome, Remedy, RestartEnding, RestartWork};
+use quorumfence_machine::{HostId, Outcome, Remedy, RestartEnding, RestartWork};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::messages::{OneServer, Server};
+use super::messages::{Migration, OneServer, Server};
+use super::reading::newest;
 use super::session::Error;
 use super::{Nova, called, restore, tags, to_outcome};
 use crate::calendar::parse_time;
@@ -16,6 +18,9 @@ use crate::order::{CallOutcome, Condition, Restarter, SendDeadline};
 /// Actions after which a server has booted anew, and how their tasks begin.
 const BOOTS: [&str; 6] = ["reboot", "start", "rebuild", "evacuate", "unshelve", "unrescue"];
 const BOOTING: [&str; 3] = ["reboot", "powering-on", "rebuild"];
+
+/// Actions that may start a server on another host.
+const MOVES: [&str; 5] = ["evacuate", "live-migration", "migrate", "resize", "revertResize"];
 
 #[derive(Deserialize)]
 pub(super) struct Actions {
@@ -54,8 +59,55 @@ impl Order {
 
 impl Restarter for Nova {
     async fn condition(&self, work: &RestartWork, deadline: Duration) -> Outcome<Condition> {
+        self.read_condition(work, InError::Stays, deadline).await
+    }
+
+    async fn condition_also_in_error(&self, work: &RestartWork, deadline: Duration) -> Outcome<Condition> {
+        self.read_condition(work, InError::Restarts, deadline).await
+    }
+
+    async fn own_attempts(&self, work: &RestartWork, deadline: Duration) -> Outcome<Option<u32>> {
+        let read = async {
+            let OneServer { server } = self.session.get(&format!("/servers/{}", work.restart.instance)).await?;
+            Ok(tags::restart_attempts(&server))
+        };
+        to_outcome("read tags", &work.host, timeout(deadline, read).await)
+    }
+
+    async fn remedy(&self, work: &RestartWork, send_deadline: &SendDeadline, deadline: Duration) -> CallOutcome {
+        self.order_remedy(work, None, send_deadline, deadline).await
+    }
+
+    async fn remedy_among(
+        &self,
+        work: &RestartWork,
+        hosts: &BTreeSet<HostId>,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> CallOutcome {
+        if work.restart.remedy == Remedy::Reboot {
+            return self.remedy(work, send_deadline, deadline).await;
+        }
+        let chosen = timeout(deadline / 2, self.target_among(&work.host, work.restart.instance, hosts)).await;
+        match to_outcome("choose a target", &work.host, chosen) {
+            Outcome::Observed(host) => self.order_remedy(work, Some(host), send_deadline, deadline / 2).await,
+            Outcome::Refused(refusal) => CallOutcome::Refused(refusal),
+            Outcome::Unknown(_) => CallOutcome::NotSent,
+        }
+    }
+}
+
+/// What becomes of a crashed server in ERROR.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum InError {
+    Stays,
+    Restarts,
+}
+
+impl Nova {
+    async fn read_condition(&self, work: &RestartWork, in_error: InError, deadline: Duration) -> Outcome<Condition> {
         let condition = async {
-            match self.try_condition(work).await {
+            match self.try_condition(work, in_error).await {
                 Err(error) if error.is_not_found() => Ok(Condition::Ended(RestartEnding::Gone)),
                 seen @ (Ok(_) | Err(_)) => seen,
             }
@@ -63,10 +115,16 @@ impl Restarter for Nova {
         to_outcome("look", &work.host, timeout(deadline, condition).await)
     }
 
-    async fn remedy(&self, work: &RestartWork, send_deadline: &SendDeadline, deadline: Duration) -> CallOutcome {
+    async fn order_remedy(
+        &self,
+        work: &RestartWork,
+        target: Option<String>,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> CallOutcome {
         let (name, order) = match work.restart.remedy {
             Remedy::Reboot => ("reboot", Order::Reboot { r#type: "HARD" }),
-            Remedy::Migrate => ("migrate", Order::live_migration(None)),
+            Remedy::Migrate => ("migrate", Order::live_migration(target)),
         };
         let path = format!("/servers/{}/action", work.restart.instance);
         let to = (&Method::POST, path.as_str());
@@ -81,9 +139,7 @@ impl Restarter for Nova {
         };
         called(name, &work.host, timeout(deadline, call).await)
     }
-}
 
-impl Nova {
     /// Returns whether only the task that a failed order has left behind keeps a server from its reboot.
     async fn has_task_of_failed_order(&self, work: &RestartWork) -> bool {
         let path = format!("/servers/{}", work.restart.instance);
@@ -92,15 +148,23 @@ impl Nova {
         server.is_being_rebuilt() && was_left_by_evacuation(work, &server, &rows)
     }
 
-    async fn try_condition(&self, work: &RestartWork) -> Result<Condition, Error> {
+    async fn try_condition(&self, work: &RestartWork, in_error: InError) -> Result<Condition, Error> {
         let path = format!("/servers/{}", work.restart.instance);
         let actions = format!("{path}/os-instance-actions");
         let before: Actions = self.session.get(&actions).await?;
         let OneServer { server } = self.session.get(&path).await?;
         server.vm_state.as_ref().ok_or(Error::CellDown)?;
+        let has_stayed = in_error == InError::Restarts
+            && server.is_broken()
+            && has_stayed(&work.host, &before.rows, &self.migrations_of(&server.id).await?);
+        let in_error = if has_stayed { InError::Restarts } else { InError::Stays };
         // An action that began between the two requests would be judged by a state that it has changed.
         let after: Actions = self.session.get(&actions).await?;
-        Ok(if mark(&before.rows) == mark(&after.rows) { judge(work, &server, &after.rows) } else { Condition::Busy })
+        Ok(if mark(&before.rows) == mark(&after.rows) {
+            judge(work, &server, &after.rows, in_error)
+        } else {
+            Condition::Busy
+        })
     }
 }
 
@@ -119,7 +183,24 @@ fn was_left_by_evacuation(work: &RestartWork, server: &Server, actions: &[Action
         && last_boot.is_some_and(|action| action.kind == "evacuate" && action.message.is_some())
 }
 
-fn judge(work: &RestartWork, server: &Server, actions: &[Action]) -> Condition {
+/// Returns whether no move of a server was tried since it last ran on a host.
+fn has_stayed(host: &HostId, actions: &[Action], migrations: &[Migration]) -> bool {
+    let is_move = |action: &Action| MOVES.contains(&&*action.kind);
+    let has_booted = |action: &Action| BOOTS.contains(&&*action.kind) && action.message.is_none();
+    match actions.iter().find(|action| is_move(action) || has_booted(action)) {
+        Some(last) if is_move(last) => {
+            // An action whose conductor has died shows no error either, so the move's own record must say that it ended.
+            let has_arrived = newest(migrations).is_some_and(|row| {
+                let is_to_here = row.dest_compute.as_ref().is_some_and(|to| to.eq_ignore_ascii_case(host.as_str()));
+                is_to_here && ["completed", "done", "confirmed"].contains(&row.status.as_str())
+            });
+            last.message.is_none() && has_arrived
+        }
+        Some(_) | None => true,
+    }
+}
+
+fn judge(work: &RestartWork, server: &Server, actions: &[Action], in_error: InError) -> Condition {
     let is_later = |action: &&Action| work.restart.mark.as_ref().is_some_and(|mark| action.request_id != *mark);
     let since = |kinds: &[&str]| actions.iter().take_while(is_later).find(|action| kinds.contains(&&*action.kind));
     let is_here = server.host.as_ref().is_some_and(|host| host.eq_ignore_ascii_case(work.host.as_str()));
@@ -148,8 +229,10 @@ fn judge(work: &RestartWork, server: &Server, actions: &[Action]) -> Condition {
                 return Condition::Runs { mark: mark(actions) };
             }
             Some(_) if !matches!(stopped_by, Some(Some(_))) => RestartEnding::Failed,
-            // Never one in ERROR: a migration that went wrong may have left its guest on another host.
-            None if is_active || was_found_off => return Condition::Untouched { mark: mark(actions) },
+            // A migration that went wrong may have left the guest of a server in ERROR on another host.
+            None if is_active || was_found_off || in_error == InError::Restarts => {
+                return Condition::Untouched { mark: mark(actions) };
+            }
             Some(_) | None => RestartEnding::LeftAlone,
         },
     })
@@ -161,6 +244,16 @@ mod tests {
 
     use super::*;
 
+    fn action(word: &str) -> Action {
+        Action {
+            kind: word.trim_start_matches("nova:").trim_end_matches(['!', '|', '+']).into(),
+            request_id: word.into(),
+            user_id: (!word.starts_with("nova:")).then(|| "ada".into()),
+            message: word.ends_with('!').then(|| "Error".into()),
+            updated_at: Some(format!("2026-12-24T01:38:5{}.000000", u8::from(word.ends_with('+')))),
+        }
+    }
+
     /// `state` is a host, a state and perhaps a task. `actions` are oldest first: `nova:` did it by itself, `!` failed, `|` is the mark,
     /// `+` ended after the crash.
     fn seen(remedy: Remedy, state: &str, actions: &str) -> Condition {
@@ -168,13 +261,6 @@ mod tests {
         let tagged: Server = serde_json::from_str(r#"{"id": "", "metadata": {"HA_Enabled": "True"}}"#).unwrap();
         let (host, vm_state, task_state) = (words.next(), words.next(), words.next());
         let server = Server { host, vm_state, task_state, power_state: Some(1), ..tagged };
-        let action = |word: &str| Action {
-            kind: word.trim_start_matches("nova:").trim_end_matches(['!', '|', '+']).into(),
-            request_id: word.into(),
-            user_id: (!word.starts_with("nova:")).then(|| "ada".into()),
-            message: word.ends_with('!').then(|| "Error".into()),
-            updated_at: Some(format!("2026-12-24T01:38:5{}.000000", u8::from(word.ends_with('+')))),
-        };
         let restart = Restart {
             instance: InstanceId([1; 16]),
             moves: false,
@@ -188,7 +274,7 @@ mod tests {
         };
         let (host, crashed) = ("here".parse().unwrap(), parse_time("2026-12-24T01:38:50").unwrap());
         let work = RestartWork { notification: LogIndex(1), host, crashed, restart, rules: Rules::default() };
-        judge(&work, &server, &actions.rsplit(' ').map(action).collect::<Vec<_>>())
+        judge(&work, &server, &actions.rsplit(' ').map(action).collect::<Vec<_>>(), InError::Stays)
     }
 
     fn untouched(mark: &str) -> Condition {
@@ -224,6 +310,27 @@ mod tests {
             ("here error (host is back)", "create live-migration!", &alone),
         ] {
             assert_eq!(&seen(Remedy::Reboot, state, actions), expected, "{state} after {actions}");
+        }
+    }
+
+    #[test]
+    fn a_server_in_error_has_stayed_unless_a_move_was_tried_since_it_last_ran_here() {
+        for (actions, last_migration, expected) in [
+            ("create", None, true),
+            ("create reboot!", None, true),
+            ("create live-migration", Some("completed"), true),
+            ("create live-migration! reboot", Some("error"), true),
+            ("create live-migration!", Some("error"), false),
+            ("create live-migration! reboot!", Some("error"), false),
+            ("create live-migration", Some("running"), false),
+            ("create evacuate", None, false),
+            ("live-migration evacuate!", Some("completed"), false),
+        ] {
+            let to_here =
+                |status| Migration { dest_compute: Some("Here".into()), ..super::super::tests::migration(1, status) };
+            let migrations = Vec::from_iter(last_migration.map(to_here));
+            let listed = Vec::from_iter(actions.rsplit(' ').map(action));
+            assert_eq!(has_stayed(&"here".parse().unwrap(), &listed, &migrations), expected, "{actions}");
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, NovaState, Outcome, Rules, TagsWork};
+use quorumfence_machine::{Doubt, NovaState, Outcome, Restart, Rules, TagsWork};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::messages::{Aggregate, Aggregates, Image, ImageProperties, OneImage, OneServer, Server};
@@ -204,6 +204,21 @@ pub(super) fn restarts(metadata: &Tags, rules: &Rules) -> bool {
     let (evacuate_all_instances, metadata_key) = (rules.process_all_instances, rules.restart_metadata_key.clone());
     let rules = Rules { evacuate_all_instances, metadata_key, ..Rules::default() };
     direct_decision(metadata, &Tags::new(), &rules).is_some_and(|decided| decided.value.is_none())
+}
+
+/// Returns the number of restart attempts that a server asks for.
+pub(super) fn restart_attempts(server: &Server) -> Option<u32> {
+    let text = server.metadata.get("quorumfence:max-restart-attempts")?;
+    let attempts = text.trim().parse().ok().filter(|attempts| *attempts <= Restart::OWN_ATTEMPTS_MAX);
+    if attempts.is_none() {
+        tracing::warn!(
+            instance = server.id,
+            ?text,
+            "its quorumfence:max-restart-attempts is no number from 0 to {}, so its segment's counts",
+            Restart::OWN_ATTEMPTS_MAX
+        );
+    }
+    attempts
 }
 
 /// Returns whether a server has a local disk that its owner would rather lose than have the server stay off (rule 33 in

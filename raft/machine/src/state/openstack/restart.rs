@@ -21,6 +21,7 @@ use crate::reason::Reason;
 use crate::reply::{Rejected, Reply};
 use crate::state::apply::Effect;
 use crate::state::{Host, Notification, State};
+use crate::switches::RecoverySwitch;
 use crate::time::{ClusterTime, Millis, WallMillis};
 use crate::token::LogIndex;
 use crate::work::{RestartWork, Work};
@@ -84,7 +85,11 @@ pub(in crate::state) fn begin(state: &State, at: LogIndex, clock: ClusterTime, n
 /// Returns why a new restart is refused. An instance gets its attempts, one with a migration, and its attempts again.
 pub(in crate::state) fn excess(state: &State, row: &Notification) -> Option<Finding> {
     let instance = row.restart.as_ref()?.instance;
-    let attempts = state.segment_of(&row.notice.host)?.rules.max_restart_attempts;
+    let mut attempts = state.segment_of(&row.notice.host)?.rules.max_restart_attempts;
+    if state.is_switched_on(&row.notice.host, RecoverySwitch::OwnRestartAttempts) {
+        // Only Nova knows the server's own number, so its mark decides.
+        attempts = attempts.max(Restart::OWN_ATTEMPTS_MAX);
+    }
     let ending = if row.wall.0.saturating_sub(row.notice.generated.0) >= LIFE_MAX.0 {
         RestartEnding::TooOld
     } else if restarts_before(state, instance, row.clock) > attempts.saturating_mul(2) {
@@ -193,6 +198,12 @@ pub(in crate::state) fn step(
     let (mut reply, mut ending) = (Reply::Done, None);
     match step {
         RestartStep::Mark(mark) => restart.mark = Some(mark.clone()),
+        RestartStep::MarkWithAttempts(mark, attempts) => {
+            let earlier = restarts_before(state, restart.instance, row.clock);
+            restart.mark = Some(mark.clone());
+            restart.moves = earlier == *attempts && !*restart.after_host_failure;
+            ending = (earlier > attempts.saturating_mul(2)).then_some(RestartEnding::KeepsCrashing);
+        }
         RestartStep::Intent(life) => {
             evacuation::check_life(state, *life)?;
             let is_allowed = state.may_restart(&row.notice.host, *restart.after_host_failure);

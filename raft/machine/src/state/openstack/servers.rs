@@ -107,6 +107,14 @@ impl State {
         self.hosts_running(server).any(|other| other != host)
     }
 
+    /// Returns whether another host may have a process of a server: it listed one, and has not been proven dead since.
+    pub fn may_have_server_elsewhere(&self, host: &HostId, server: InstanceId) -> bool {
+        self.hosts().filter(|other| other.id != *host).any(|other| {
+            let has_listed = other.agent.as_ref().and_then(AgentFacts::servers).is_some_and(|last| last.has(&server));
+            has_listed && (self.live_servers(other).is_some() || !self.is_proven_dead(&other.id))
+        })
+    }
+
     /// Returns the servers whose old orders may still wait in a host's queue.
     pub(crate) fn departed<'a>(&self, host: &'a Host) -> impl Iterator<Item = &'a InstanceId> + use<'a> {
         let is_open = !self.is_queue_empty(host);

@@ -51,6 +51,8 @@ pub(in super::super) enum Error {
     Unsteady,
     #[error("Nova has {0} compute services of that name; the host's name must match exactly one")]
     NoSuchHost(usize),
+    #[error("the server is to stay in its segment, which has no other compute host")]
+    NoOtherHost,
 }
 
 impl Error {
@@ -68,6 +70,7 @@ impl Error {
             | Self::NoService(_)
             | Self::NotMasakari(_)
             | Self::TooOld(_)
+            | Self::NoOtherHost
             | Self::NoSuchHost(_) => Outcome::Refused(Refusal::Unsupported),
             Self::Status { status, .. } => match *status {
                 StatusCode::UNAUTHORIZED => Outcome::Refused(Refusal::Credentials),

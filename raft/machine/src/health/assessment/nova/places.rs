@@ -11,6 +11,7 @@ use crate::openstack::servers::UnlikeHosts;
 use crate::openstack::service::Reserve;
 use crate::segment::Segment;
 use crate::state::{Host, State};
+use crate::switches::RecoverySwitch;
 
 /// Whether a server would find a place.
 pub(super) enum Place {
@@ -26,6 +27,7 @@ pub(super) enum Place {
 
 /// Finds places. It judges the hosts once for all servers that have the same needs.
 pub(super) struct Placer<'a> {
+    state: &'a State,
     cloud: &'a CloudObservation,
     targets: Vec<Target<'a>>,
     reserved: Vec<&'a Host>,
@@ -63,14 +65,15 @@ impl<'a> Placer<'a> {
         }
         let joined = targets.iter().filter_map(|target| target.host);
         let reserved = joined.filter(|host| host.service.reserve != Reserve::No).collect();
-        Self { cloud, targets, reserved, shortlists }
+        Self { state, cloud, targets, reserved, shortlists }
     }
 
     /// Returns the place of each server that Nova would be asked to move from `dead`, once all of `lost` are fenced.
     pub(super) fn places(&self, segment: &Segment, dead: &Host, lost: &[&Host]) -> BTreeMap<InstanceId, Place> {
         let Some(own) = self.cloud.evacuees.get(&dead.id) else { return BTreeMap::new() };
         let unlike = self.unlike_hosts(segment, dead);
-        let loss = Loss { dead, segment, lost: lost.iter().map(|host| &host.id).collect(), unlike };
+        let stays_in_segment = self.state.is_switched_on(&dead.id, RecoverySwitch::StayInSegment);
+        let loss = Loss { dead, segment, lost: lost.iter().map(|host| &host.id).collect(), unlike, stays_in_segment };
 
         let movers = self.movers(lost);
         // Each rival fills one host at most, so no server needs more choices than there are servers.

@@ -53,6 +53,7 @@ pub(super) enum Obstacle {
     Trouble(&'static str),
     IsReserved,
     IsNotReserved,
+    OtherSegment,
     OtherZone,
 }
 
@@ -67,6 +68,7 @@ impl Obstacle {
             Self::Trouble(words) => words,
             Self::IsReserved => "is reserved",
             Self::IsNotReserved => "is not a reserved host of its segment",
+            Self::OtherSegment => "is not in its segment, which has the rule stay_in_segment",
             Self::OtherZone => "is in another availability zone",
         }
     }
@@ -156,6 +158,7 @@ pub(super) struct Loss<'a> {
     pub(super) lost: BTreeSet<&'a HostId>,
     /// The reserved hosts that are unlike the dead one.
     pub(super) unlike: UnlikeHosts,
+    pub(super) stays_in_segment: bool,
 }
 
 impl Loss<'_> {
@@ -164,6 +167,7 @@ impl Loss<'_> {
         let is_of_segment = target.host.and_then(Host::segment) == Some(&self.segment.id);
         let is_used = self.segment.method.rank(target.reserve(), &self.dead.id).is_some();
         match target.reserve() {
+            _ if self.stays_in_segment && !is_of_segment => Some(Obstacle::OtherSegment),
             Reserve::No if is_used => None,
             Reserve::No => Some(Obstacle::IsNotReserved),
             Reserve::Reserved if !is_used || !is_of_segment => Some(Obstacle::IsReserved),

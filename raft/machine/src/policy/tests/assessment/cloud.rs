@@ -98,6 +98,24 @@ fn a_server_that_fits_nowhere_is_named_and_takes_no_room_from_the_others() {
 }
 
 #[test]
+fn a_server_that_is_to_stay_in_its_segment_has_no_place_outside_it() {
+    use crate::location::PolicyChange;
+    use crate::switches::{RecoverySwitch, SwitchPatch};
+
+    let mut site = cloud();
+    let kind = Arc::clone(&site.add_server(40, 900).kind);
+    let outside = site.compute(2).clone();
+    site.services().computes.insert(host(9), outside);
+    site.seen.cloud.answers.candidates.insert(kind, Arc::new([(host(9), vec![1000])].into()));
+    assert_eq!(site.server_outlooks(), ["ok"]);
+
+    let patch = SwitchPatch { on: [RecoverySwitch::StayInSegment].into(), off: [].into() };
+    site.fleet.rig.ok(Change::Policy(PolicyChange::Switches { segment: "cloud".parse().unwrap(), patch }));
+    assert_eq!(site.server_outlooks(), ["no_room"]);
+    assert!(site.obstacle().contains("host9 is not in its segment"), "{}", site.obstacle());
+}
+
+#[test]
 fn a_stopped_server_competes_for_room_too() {
     let mut site = cloud();
     for number in 40..43 {

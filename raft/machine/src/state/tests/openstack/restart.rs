@@ -267,3 +267,26 @@ fn a_server_whose_restart_fails_is_down_until_it_runs() {
     lists(&mut rig, 1, 1, &[]);
     assert!(problems(&rig).is_empty(), "its owner has stopped it");
 }
+
+#[test]
+fn a_servers_own_number_of_attempts_replaces_the_segments() {
+    use crate::location::PolicyChange;
+    use crate::switches::{RecoverySwitch, SwitchPatch};
+
+    for (of_segment, own) in [(0, 2), (3, 1)] {
+        let mut rig = restarting(of_segment);
+        let segment = rig.state.segment_of(&host(1)).unwrap().id.clone();
+        let patch = SwitchPatch { on: [RecoverySwitch::OwnRestartAttempts].into(), off: [].into() };
+        rig.ok(Change::Policy(PolicyChange::Switches { segment, patch }));
+        for earlier in 0..=2 * own {
+            crash(&mut rig, instance(1));
+            take(&mut rig, RestartStep::MarkWithAttempts("before".into(), own));
+            assert_eq!(work(&rig)[0].restart.moves, earlier == own);
+            call(&mut rig);
+            take(&mut rig, RestartStep::End(RestartEnding::Restarted));
+        }
+        crash(&mut rig, instance(1));
+        take(&mut rig, RestartStep::MarkWithAttempts("before".into(), own));
+        assert_eq!((ending(&rig), work(&rig)), (Some(RestartEnding::KeepsCrashing), vec![]));
+    }
+}
