@@ -19,7 +19,9 @@ use super::{Finding, GuestState, Inputs, Operation as Op, Subject, Urgency, host
 use crate::health::protection::Code;
 use crate::health::protection::cloud::ServerException;
 use crate::id::{HostId, InstanceId};
+use crate::openstack::evacuation::Stay;
 use crate::outcome::InstanceState;
+use crate::outcome::{Doubt, Outcome};
 use crate::state::{Host, HostState, Instance, Presence, RecoveryStage, State};
 use crate::time::Millis;
 
@@ -269,11 +271,21 @@ impl<'a> Builder<'a> {
             None => !self.state.is_server_parked(host, id),
         };
         let name = subject.name();
+        let runs_twice = finding.is_some_and(|finding| finding.code == Code::RunsTwice);
         match finding {
             Some(finding) if finding.accepted.is_some() => (finding.clone(), Party::Owner),
-            Some(finding) if is_overdue || !is_at_work || finding.code == Code::RunsTwice => {
-                (finding.clone(), Party::Person)
+            _ if guest.is_none() && !runs_twice && has_live_compute_service(self.state, host, id) => {
+                let text =
+                    format!("{name} may be running: nova-compute reports from {}, whose agent is not heard", host.id);
+                let finding = Finding::new(Code::Down, subject, text)
+                    .plural("servers may be running on a fenced host whose nova-compute reports")
+                    .detail(&format!(
+                        "Start the agent on {}. Do not evacuate by hand: the server would run twice.",
+                        host.id
+                    ));
+                (finding, Party::Person)
             }
+            Some(finding) if is_overdue || !is_at_work || runs_twice => (finding.clone(), Party::Person),
             Some(finding) if self.state.outage_of(id).is_some_and(|outage| outage.attempts.failing_since.is_some()) => {
                 (finding.clone(), Party::Cluster)
             }
@@ -295,6 +307,15 @@ impl<'a> Builder<'a> {
             }
         }
     }
+}
+
+/// Returns whether a server is not evacuated because the compute service of its fenced host still reports to Nova.
+fn has_live_compute_service(state: &State, host: &Host, server: InstanceId) -> bool {
+    let holds_it = state.evacuations().filter(|row| row.host == host.id).any(|row| {
+        let holds_survey = row.planned_at.is_none() && row.trouble == Some(Outcome::Unknown(Doubt::Ambiguous));
+        holds_survey || row.evacuees.get(&server).is_some_and(|evacuee| evacuee.stays() == Some(Stay::HostSpeaks))
+    });
+    holds_it && state.live_servers(host).is_none()
 }
 
 /// Returns whether Nova has failed to list the servers of a fenced host, so that no evacuation has begun.

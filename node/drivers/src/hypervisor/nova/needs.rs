@@ -6,6 +6,9 @@ use quorumfence_machine::protection::cloud::ServerKind;
 
 use super::messages::Server;
 
+/// More than QEMU gives a guest.
+const VCPUS_MAX: u64 = 8192;
+
 impl Server {
     /// Returns the resources and traits that Nova would request for it.
     pub(super) fn kind(&self) -> ServerKind {
@@ -16,9 +19,20 @@ impl Server {
         let mut kind = ServerKind::default();
         if matches!(spec("hw:cpu_policy"), Some("dedicated" | "mixed")) {
             let emulator = u64::from(spec("hw:emulator_threads_policy") == Some("isolate"));
-            kind.resources.insert("PCPU".into(), flavor.vcpus + emulator);
+            let mask = spec("hw:cpu_dedicated_mask").or(spec("hw:cpu_realtime_mask"));
+            let dedicated = match mask.filter(|_| spec("hw:cpu_policy") == Some("mixed")) {
+                Some(mask) => cpus_in(mask, flavor.vcpus),
+                None => flavor.vcpus,
+            };
+            kind.resources.insert("PCPU".into(), dedicated + emulator);
+            kind.resources.insert("VCPU".into(), flavor.vcpus - dedicated);
         } else if spec("resources:PCPU").is_none() {
             kind.resources.insert("VCPU".into(), flavor.vcpus);
+        }
+        match spec("hw:cpu_thread_policy") {
+            Some("require") => kind.traits.extend(["HW_CPU_HYPERTHREADING".into()]),
+            Some("isolate") => kind.traits.extend(["!HW_CPU_HYPERTHREADING".into()]),
+            Some(_) | None => {}
         }
         kind.resources.insert("MEMORY_MB".into(), flavor.ram);
         kind.resources.insert("DISK_GB".into(), root_gb + flavor.ephemeral + swap_gb);
@@ -43,6 +57,21 @@ impl Server {
         kind.resources.retain(|_, amount| *amount > 0);
         kind
     }
+}
+
+/// Counts the CPUs in a mask such as `0-3,^1`. One that begins with `^` takes its CPUs away from all.
+fn cpus_in(mask: &str, vcpus: u64) -> u64 {
+    let covers = |part: &str, cpu: u64| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        let number = |text: &str| text.trim().parse::<u64>().ok();
+        number(first).zip(number(last)).is_some_and(|(first, last)| (first..=last).contains(&cpu))
+    };
+    let parts = Vec::from_iter(mask.split(',').map(str::trim));
+    let is_in_mask = |cpu: &u64| {
+        let is_included = mask.trim().starts_with('^') || parts.iter().any(|part| covers(part, *cpu));
+        is_included && !parts.iter().filter_map(|part| part.strip_prefix('^')).any(|part| covers(part, *cpu))
+    };
+    (0..vcpus.min(VCPUS_MAX)).filter(is_in_mask).count() as u64
 }
 
 /// Placement allows only these letters, so such a name can stand in a query as it is.
@@ -77,6 +106,18 @@ mod tests {
     fn a_boot_volume_takes_no_disk_of_the_host() {
         assert_eq!(asked(json!({"id": "1"}), json!({})), "resources=DISK_GB:11,MEMORY_MB:512,VCPU:2");
         assert_eq!(asked(json!(""), json!({})), "resources=DISK_GB:1,MEMORY_MB:512,VCPU:2");
+    }
+
+    #[test]
+    fn a_mixed_flavor_pins_only_the_cpus_of_its_mask_and_a_thread_policy_is_a_trait() {
+        for mask in ["1", "^0", "0-1,^1"] {
+            let specs =
+                json!({"hw:cpu_policy": "mixed", "hw:cpu_dedicated_mask": mask, "hw:cpu_thread_policy": "require"});
+            let expected = "resources=DISK_GB:1,MEMORY_MB:512,PCPU:1,VCPU:1&required=HW_CPU_HYPERTHREADING";
+            assert_eq!(asked(json!(""), specs), expected, "{mask}");
+        }
+        let specs = json!({"hw:cpu_policy": "dedicated", "hw:cpu_thread_policy": "isolate"});
+        assert_eq!(asked(json!(""), specs), "resources=DISK_GB:1,MEMORY_MB:512,PCPU:2&required=!HW_CPU_HYPERTHREADING");
     }
 
     #[test]

@@ -26,6 +26,9 @@ pub(super) fn check(state: &State, findings: &mut Findings) {
                     check_reading(host, need, reading, guests, findings);
                 }
             }
+            if segment.platform.is_nova() {
+                report.stores.iter().for_each(|(store, reading)| check_ceph_of_nova(host, store, reading, findings));
+            }
             for (place, link) in &report.shared_links {
                 check_shared_link(segment, host, place, link, findings);
             }
@@ -73,6 +76,18 @@ fn check_reading(host: &Host, need: &StoreNeed, reading: &StoreReading, guests: 
             .plural(format!("hosts cannot check the {store}"))
             .advise("Remove the cause, or make sure by hand that all hosts have the same storage there.", []);
         findings.push(finding.meaning(meaning));
+    }
+}
+
+/// The agents remove a dead compute host's RBD locks. QEMU's container may have Ceph's library while its host has none.
+fn check_ceph_of_nova(host: &Host, store: &Store, reading: &StoreReading, findings: &mut Findings) {
+    // A store that fails has its own finding.
+    if matches!(store, Store::Ceph(_)) && !reading.is_identified() && reading.status != StoreStatus::Failed {
+        let text = format!("{} cannot check the {store}: {}", host.id, reading.problem);
+        let finding = Finding::hint(Code::StorageDiffers, host, text)
+            .plural(format!("hosts cannot check the {store} ({})", reading.problem))
+            .meaning("Its agent cannot remove a dead host's RBD locks, so an evacuated server may be unable to write.");
+        findings.push(finding.advise("Remove the cause; the host notices by itself.", []));
     }
 }
 

@@ -34,6 +34,42 @@ fn a_missing_guard_needs_a_person_where_a_guest_could_start_twice() {
     assert_eq!(site.alarms(), ["unguarded"]);
 }
 
+fn compute_site() -> Site {
+    let mut site = Site::new();
+    site.edit_segment(|segment| segment.platform = crate::segment::Platform::Nova);
+    site
+}
+
+#[test]
+fn a_compute_host_without_the_guard_needs_a_person_and_its_advice_works_in_a_container() {
+    let mut site = compute_site();
+    site.edit_details(3, |details| details.guard_missing = true);
+    let found = site.wait(31).found(Code::Unguarded).remove(0);
+    assert!(found.needs_person() && found.blocks_arming, "{found:?}");
+    assert!(found.advice.to_string().contains("quorumfence agent guard install --container"), "{found:?}");
+}
+
+#[test]
+fn a_compute_host_without_cephs_library_is_named() {
+    let mut site = compute_site();
+    let reading = StoreReading::with_problem(crate::store::StoreStatus::Unchecked, "install the package librbd1");
+    let stores = [(Store::Ceph(Default::default()), reading)].into();
+    site.edit_details(3, |details| *details.storage = Some(StorageReport { stores, ..StorageReport::default() }));
+    let texts = site.texts(Code::StorageDiffers);
+    assert!(texts.iter().any(|text| text.starts_with("host3 cannot check") && text.ends_with("librbd1")), "{texts:?}");
+}
+
+#[test]
+fn another_masakari_blocks_arming_and_is_only_a_note_once_armed() {
+    let mut site = compute_site();
+    site.connections.in_other_masakari = [host(2)].into();
+    for is_armed in [true, false] {
+        site.edit_cluster(|cluster| cluster.armed = is_armed);
+        let found = site.found(Code::OtherMasakari).remove(0);
+        assert_eq!((found.needs_person(), found.blocks_arming), (false, !is_armed));
+    }
+}
+
 #[test]
 fn faults_that_a_restart_causes_need_a_person_once_they_last() {
     type Fault = fn(&mut Site);

@@ -250,6 +250,13 @@ fn servers_that_wait_for_nova_have_their_names_and_the_cause() {
     inputs.observations.cloud.names.insert(instance(1), "web".into());
     let present = health(&rig.state, &inputs, &Default::default(), &History::default()).present;
     assert_eq!(present.outages[0].reason.text, "web waits for Nova, which does not list the servers of host1");
+
+    rig.clock += 600_000;
+    rig.ok(Change::EvacuationPlan { token, instances: Outcome::Unknown(Doubt::Ambiguous), settled: None });
+    let present = health(&rig.state, &inputs, &Default::default(), &History::default()).present;
+    let reason = &present.outages[0].reason;
+    assert_eq!(reason.text, "web may be running: nova-compute reports from host1, whose agent is not heard");
+    assert!(reason.advice.to_string().starts_with("Start the agent on host1. Do not evacuate by hand"));
 }
 
 #[test]
