@@ -79,6 +79,7 @@ fn row_of(code: Code) -> &'static str {
         Code::PingMisdirected | Code::ProbesNotSent | Code::WeakProbes => "probes",
         Code::WeakWitness => "witness",
         Code::CloudUnusable | Code::CloudListStale | Code::CloudSetup | Code::NoComputeService => "openstack",
+        Code::OtherMasakari => "openstack",
         Code::WeakStorageKey | Code::StorageDiffers | Code::SharedLink => "storage",
         Code::DrillFailed | Code::TooFewVoters => "protection",
         _ if code.scope() == Scope::Host => "hosts",

@@ -101,6 +101,13 @@ pub fn first_reason(reason: &str, despite: Option<&str>, stops: &[String]) -> Re
     Ok(format!("{reason} (despite '{first}'{more}: {why})"))
 }
 
+/// Returns the finding that a disarmed cluster has if another Masakari covers its hosts.
+async fn other_masakari(client: &mut Client) -> Option<String> {
+    let findings = timeout(DOCTOR_TIMEOUT, read::findings(client, false)).await.ok()?.ok()??;
+    let mut blocking = findings.into_iter().filter(|finding| finding.blocks_arming && finding.accepted.is_none());
+    blocking.find(|finding| finding.code == Code::OtherMasakari.name()).map(|finding| finding.text)
+}
+
 fn objection(stops: &[String]) -> Failure {
     let message = "this would arm the cluster for the first time, and the doctor objects, so nothing was done. \
                    'quorumfence doctor' says what to do; --despite REASON arms it anyway";
@@ -110,13 +117,15 @@ fn objection(stops: &[String]) -> Failure {
 /// Lets the cluster fence, or resets its storm limit.
 #[derive(Debug, Clone)]
 pub struct Arm {
-    /// Why to arm for the first time although the doctor objects.
+    /// Why to arm although the doctor objects.
     pub despite: Option<String>,
 }
 
 impl Arm {
     /// Only the first arming is refused for the doctor's objections: later, a storm limit may have to be reset while
-    /// much is broken. It never asks, because scripts run on terminals too. `show` gets the preview before the change.
+    /// much is broken. Another Masakari stops every arming of a disarmed cluster.
+    ///
+    /// It never asks, because scripts run on terminals too. `show` gets the preview before the change.
     pub async fn run(self, context: &mut Context, show: impl Fn(&Preview)) -> Result<(Outcome, Preview), Failure> {
         let is_first = read::status(&mut context.client, false).await?.never_armed;
         if is_first && self.despite.is_none() {
@@ -127,6 +136,13 @@ impl Arm {
         context.identify(&Change::Arm { reason: context.reason.clone() });
         if is_first {
             context.reason = first_reason(&context.reason, self.despite.as_deref(), &preview.objections)?;
+        } else if let Some(rival) = other_masakari(&mut context.client).await {
+            let Some(why) = &self.despite else {
+                let message = "another Masakari would evacuate the same servers, so nothing was done. Stop it, or \
+                               disable its segments; --despite REASON arms the cluster anyway";
+                return Err(Failure { causes: vec![rival], ..Failure::new(Exit::Held, message) });
+            };
+            context.reason = first_reason(&context.reason, Some(why), &[rival])?;
         }
         let report = preview_effects(&mut context.client, &context.reason, &mut preview).await;
         if context.is_dry_run() {

@@ -9,10 +9,11 @@ use quorumfence_machine::{
     Added, Alias, Change, Host, Label, Platform, PolicyChange, RecoveryMethod, Reserve, Rules, Segment, SegmentId,
     SegmentPatch, SegmentPolicy, ServiceStep,
 };
+use quorumfence_proto::pb;
 
-use super::commit;
-use crate::Failure;
+use super::{commit, read};
 use crate::client::{Client, mutation};
+use crate::{Failure, rpc};
 
 /// Marks the maintenance that an import began, which is the only kind that an import ends.
 const MAINTENANCE_REASON: &str = "on_maintenance was set in Masakari";
@@ -38,10 +39,9 @@ pub struct Plan {
 impl Plan {
     /// Commits one step after another.
     pub async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let hosts = read::hosts(client).await?;
         for (text, change) in self.steps {
-            // A controller of release 0.2.0 needs a reason to end maintenance, too.
-            let reason = if let Change::HostMaintenance { .. } = change { MAINTENANCE_REASON } else { "" };
-            commit::change(client, change, mutation(reason)).await.map_err(|failure| Failure {
+            take_step(client, change, &hosts).await.map_err(|failure| Failure {
                 message: format!("cannot {text}: {}. Earlier steps stay; run this again to go on", failure.message),
                 ..failure
             })?;
@@ -127,9 +127,7 @@ impl Plan {
 
     fn host(&mut self, row: &Row<masakari::Host>, segment: &SegmentId, known: &Known) -> Result<(), String> {
         let host = agent_of(&row.name, known)?;
-        if let Some(other) = host.segment().filter(|other| *other != segment) {
-            return Err(format!("it is in segment {other}; take it out with 'quorumfence host release {}'", host.id));
-        }
+        let other_segment = host.segment().filter(|other| *other != segment);
         let (id, fields) = (&host.id, &row.fields);
         // Before it is placed, so that it is never watched by mistake.
         let is_ours = |reason: &str| reason == MAINTENANCE_REASON;
@@ -147,9 +145,11 @@ impl Plan {
         }
         let mut label = label(row, &fields.kind, &fields.control_attributes)?;
         label.alias.name = (id.as_str() != row.name).then(|| row.name.clone());
-        if host.label != (Label { changed: host.label.changed, ..label.clone() }) {
+        if other_segment.is_some() || host.label != (Label { changed: host.label.changed, ..label.clone() }) {
+            let from =
+                other_segment.map_or_else(String::new, |other| format!(", from segment {other} with its devices"));
             let text = format!(
-                "put host {id} into segment {segment} as compute service {} ({})",
+                "put host {id} into segment {segment} as compute service {} ({}){from}",
                 row.name.escape_debug(),
                 row.uuid
             );
@@ -166,6 +166,26 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// Commits one step. `hosts` are as they were before the import.
+async fn take_step(client: &mut Client, change: Change, hosts: &[Host]) -> Result<(), Failure> {
+    if let Change::HostPlace { host, segment, .. } = &change
+        && hosts.iter().any(|known| known.id == *host && known.segment().is_some_and(|other| other != segment))
+    {
+        // As 'host set --segment' does, which keeps the host's probes and devices.
+        let request = pb::HostEnrolRequest {
+            host: host.to_string(),
+            segment: segment.to_string(),
+            add_probes: true,
+            mutation: Some(mutation("")),
+            ..pb::HostEnrolRequest::default()
+        };
+        rpc!(client.change, host_set, request)?;
+    }
+    // A controller of release 0.2.0 needs a reason to end maintenance, too.
+    let reason = if let Change::HostMaintenance { .. } = change { MAINTENANCE_REASON } else { "" };
+    commit::change(client, change, mutation(reason)).await.map(drop)
 }
 
 fn agent_of<'a>(name: &str, known: &'a Known) -> Result<&'a Host, &'static str> {

@@ -1,12 +1,12 @@
-//! Tests in the background that Cinder and Neutron accept this controller's credential, and lists Nova's compute
-//! services. A refusal takes Nova seconds, which is longer than `doctor` waits.
+//! Tests in the background that Cinder and Neutron accept this controller's credential, lists Nova's compute
+//! services, and looks for another Masakari. A refusal takes Nova seconds, which is longer than `doctor` waits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::hypervisor::nova::diagnostics::AccessCheck;
 use quorumfence_drivers::hypervisor::nova::names::similar;
@@ -32,6 +32,8 @@ pub struct CloudAccess {
     services: watch::Sender<Option<Result<Vec<String>, String>>>,
     /// Whether clouds.yaml said to accept any certificate, when the services were last listed.
     is_unverified: AtomicBool,
+    /// The hosts that another Masakari has in an enabled segment.
+    in_other_masakari: watch::Sender<BTreeSet<HostId>>,
     wanted: Notify,
 }
 
@@ -49,6 +51,33 @@ impl CloudAccess {
         let listed = nova.compute_services(limit).await?;
         self.services.send_replace(Some(listed.clone()));
         Some(listed)
+    }
+
+    /// Asks the catalog's Masakari for its segments, and keeps the answer. One that cannot be asked covers no host.
+    pub(super) async fn ask_masakari<E: Environment>(&self, node: &Node<E>, nova: &Nova, limit: Duration) {
+        // A short limit of a caller does not outdate what the background has read.
+        let Ok(listed) = timeout(limit, nova.masakari_segments(None)).await else {
+            if limit >= REQUEST_TIMEOUT {
+                self.in_other_masakari.send_replace(BTreeSet::new());
+            }
+            return;
+        };
+        let segments = listed.unwrap_or_else(|error| {
+            tracing::debug!(why = error.with_causes(), "no other Masakari lists its segments");
+            Vec::new()
+        });
+        let enabled = segments.iter().filter(|segment| segment.fields.enabled != Some(false));
+        let names = enabled.flat_map(|segment| &segment.fields.hosts).map(|host| host.name.to_ascii_lowercase());
+        let names = BTreeSet::from_iter(names);
+        let covered = node.controller.replica().read(|state| {
+            let computes = state.hosts().filter(|host| state.platform(&host.id).is_nova());
+            computes.filter(|host| names.contains(host.compute_id().as_str())).map(|host| host.id.clone()).collect()
+        });
+        self.in_other_masakari.send_replace(covered);
+    }
+
+    pub(super) fn in_other_masakari(&self) -> BTreeSet<HostId> {
+        self.in_other_masakari.borrow().clone()
     }
 
     /// Returns the last results, for the verdict.
@@ -114,7 +143,15 @@ async fn follow_services<E: Environment>(node: &Node<E>, nova: &Nova) {
 
 /// Tests for as long as the cluster has a segment of Nova. Never returns.
 pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>, nova: Arc<Nova>) {
-    join(follow_credential(&node, &nova), follow_services(&node, &nova)).await;
+    join3(follow_credential(&node, &nova), follow_services(&node, &nova), follow_masakari(&node, &nova)).await;
+}
+
+async fn follow_masakari<E: Environment>(node: &Node<E>, nova: &Nova) {
+    loop {
+        servers::wait_for_nova_segment(node).await;
+        node.cloud_access.ask_masakari(node, nova, REQUEST_TIMEOUT).await;
+        sleep(if node.cloud_access.in_other_masakari().is_empty() { INTERVAL } else { RETRY_INTERVAL }).await;
+    }
 }
 
 async fn follow_credential<E: Environment>(node: &Node<E>, nova: &Nova) {

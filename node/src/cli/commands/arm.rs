@@ -20,7 +20,8 @@ pub struct Args {
     /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     reason: String,
-    /// Override the objections of 'quorumfence doctor' when arming for the first time. REASON is recorded too.
+    /// Override the objections of 'quorumfence doctor' when arming for the first time, or beside another Masakari.
+    /// REASON is recorded too.
     #[arg(long, value_name = "REASON")]
     despite: Option<String>,
     #[command(flatten)]

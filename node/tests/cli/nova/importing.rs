@@ -86,3 +86,36 @@ fn after_an_import_the_clients_print_the_same_from_both() {
     let own = site.lab.run(&words("openstack import-masakari --masakari-conf masakari/masakari.conf --dry-run"));
     assert!(own.code == 1 && own.err.contains("is Quorumfence's own API"), "{own:?}");
 }
+
+#[test]
+#[ignore = "needs Nova and Keystone"]
+fn an_import_moves_enrolled_hosts_with_their_devices_and_no_arming_passes_beside_masakari() {
+    let mut site = Site::in_cloud("nova", "password", &["cmp-1", "cmp-2", "cmp-3"], &[]);
+    let address = free_address();
+    let _masakari = Masakari::start(&site, &address);
+    site.lab
+        .must(&words(&format!("openstack register --clouds clouds.yaml --cloud password --url http://{address}/v1")));
+    // A controller reads the catalog when it logs in.
+    site.restart_controller();
+    site.lab.eventually(&words("host list"), |ran| ran.code == 0);
+    let client = |line: &str| openstack(&site.lab, "password", &words(line)).unwrap();
+    client("segment create rack auto compute");
+    client("segment host create cmp-1 kvm ipmi rack");
+
+    let devices = || site.lab.must(&words("host device list cmp-1"));
+    let before = devices();
+    let done = site.lab.must(&words("openstack import-masakari --masakari-conf masakari/masakari.conf --yes"));
+    assert!(done.contains("from segment north with its devices"), "{done}");
+    assert_eq!(site.lab.items(&words("host show cmp-1"))[0]["segment"], "rack");
+    assert_eq!(devices(), before);
+
+    let arm = |more: &str| site.lab.run(&words(&format!("arm --reason test{more}")));
+    assert_eq!(arm("").code, 0, "an armed cluster only warns");
+    site.lab.must(&words("disarm --reason test"));
+    let refused = arm("");
+    assert!(refused.code == 4 && refused.err.contains("has an enabled segment with cmp-1"), "{refused:?}");
+    assert_eq!(arm(" --despite known").code, 0);
+    site.lab.must(&words("disarm --reason test"));
+    client("segment update rack --is_enabled False");
+    assert_eq!(arm("").code, 0);
+}

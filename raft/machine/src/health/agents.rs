@@ -2,7 +2,7 @@
 //! address is another machine's. Every agent connects to every controller, so none needs to ask the others.
 
 use core::net::IpAddr;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Findings, Operation as Op, Remedy, Subject};
 use crate::health::protection::Code;
@@ -20,6 +20,8 @@ pub struct ConnectionFacts {
     pub foreign_pings: BTreeMap<HostId, String>,
     /// The controller, if its clock is earlier than the signing of its certificate, and by how much.
     pub early_clock: Option<(ControllerId, Millis)>,
+    /// The hosts that another Masakari in the cloud's catalog has in an enabled segment.
+    pub in_other_masakari: BTreeSet<HostId>,
 }
 
 /// An agent whose heartbeats do not count.

@@ -1,8 +1,12 @@
 //! Findings where Nova and the agents differ: servers that do not run, hang or have run twice, and hosts that are back but down in Nova (L4).
 
+use std::collections::BTreeSet;
+
 use super::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::health::protection::cloud::{ComputeStatus, ServerException};
 use crate::health::protection::{Code, Observations};
+use crate::id::HostId;
+use crate::names::named;
 use crate::openstack::service::{Downtime, ServiceState};
 use crate::outcome::Outcome;
 use crate::state::State;
@@ -53,6 +57,22 @@ pub(super) fn check_processes(state: &State, observations: &Observations, findin
             "If libvirt on {host} still lists the copy, run 'virsh undefine --keep-nvram {id}' there, which keeps its disks."
         )));
     }
+}
+
+/// An armed cluster only warns: its operator has overruled this, or Masakari's segment is newer.
+pub(super) fn check_masakari(state: &State, covered: &BTreeSet<HostId>, findings: &mut Findings) {
+    if covered.is_empty() {
+        return;
+    }
+    let hosts = named(&Vec::from_iter(covered.iter().map(HostId::to_string)));
+    let text = format!("another Masakari in Keystone's catalog has an enabled segment with {hosts}");
+    let finding = Finding::note(Code::OtherMasakari, Subject::Cluster, text).advise(
+        "Run 'quorumfence openstack import-masakari' if you want its segments. Then stop masakari-engine and masakari-api, \
+         or disable those segments.",
+        [],
+    );
+    let is_armed = state.cluster().is_some_and(|cluster| cluster.armed);
+    findings.add(if is_armed { finding } else { finding.blocking_arming() });
 }
 
 /// These are notes. If a server depends on such a host, its forecast raises the alarm.

@@ -4,6 +4,7 @@ use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
 use super::Nova;
+use super::catalog::SERVICE_TYPE;
 use super::dependencies::CINDER_TYPES;
 use super::questions::{NEUTRON, PLACEMENT};
 use super::session::{Error, SERVICE_ROLE};
@@ -63,6 +64,7 @@ struct Description<'a> {
     name: &'a str,
     description: &'static str,
     roles: Vec<Role>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     access_rules: Vec<Rule>,
 }
 
@@ -117,6 +119,25 @@ impl Nova {
                 access_rules.push(Rule { service: NEUTRON, method, path: format!("{}{resource}", neutron.path()) });
             }
         }
+        if let Some(masakari) = self.endpoint_among(&[SERVICE_TYPE]).await.and_then(|url| url.parse::<Uri>().ok()) {
+            let base =
+                masakari.path().split_once("/v1").map_or(masakari.path(), |(base, _)| base).trim_end_matches('/');
+            for resource in ["segments", "segments/*/hosts"] {
+                access_rules.push(Rule { service: SERVICE_TYPE, method: "GET", path: format!("{base}/v1/{resource}") });
+            }
+        }
+        self.make_credential_with(name, access_rules).await
+    }
+
+    /// Like [`Self::make_credential`], for a cloud whose services refuse access rules. It may do all that its roles allow.
+    ///
+    /// # Errors
+    /// As for [`Self::make_credential`].
+    pub async fn make_credential_without_rules(&self, name: &str) -> Result<Credential, CredentialError> {
+        self.make_credential_with(name, Vec::new()).await
+    }
+
+    async fn make_credential_with(&self, name: &str, access_rules: Vec<Rule>) -> Result<Credential, CredentialError> {
         let mut roles = vec![Role { name: ROLE }];
         if self.session.has_service_role().await? {
             roles.push(Role { name: SERVICE_ROLE });

@@ -47,16 +47,14 @@ impl Nova {
         let rules = token.application_credential.and_then(|credential| credential.access_rules);
         let mut checks = Vec::new();
         for dependency in &DEPENDENCIES {
-            if self.endpoint_among(dependency.types).await.is_none() {
-                continue;
-            }
+            let Some(kind) = self.type_among(dependency.types).await else { continue };
             let path = format!("{}/*", dependency.proxy);
             let is_allowed = match &rules {
                 Some(rules) => rules.iter().any(|rule| rule.path.ends_with(&path)),
                 None => true,
             };
             checks.push(if is_allowed {
-                self.check_dependency(dependency, deadline).await
+                self.check_dependency(dependency, rules.as_ref().map(|_| kind), deadline).await
             } else {
                 let why = format!(
                     "the credential has no access rule for {path}; create a new one with 'quorumfence openstack \
@@ -68,17 +66,29 @@ impl Nova {
         checks
     }
 
-    async fn check_dependency(&self, dependency: &Dependency, deadline: Duration) -> AccessCheck {
+    /// `ruled_as` is the service's type in the catalog, if the credential has access rules.
+    async fn check_dependency(
+        &self,
+        dependency: &Dependency,
+        ruled_as: Option<&str>,
+        deadline: Duration,
+    ) -> AccessCheck {
         let Dependency { what, name, proxy, needed_by, .. } = *dependency;
         let path = format!("{proxy}/{NIL_UUID}");
         match timeout(deadline, self.session.get_in::<IgnoredAny>(Some(WITH_PROXIES), &path)).await {
             Ok(Ok(_)) => AccessCheck::passed(what),
             Ok(Err(error)) if error.is_not_found() => AccessCheck::passed(what),
             Ok(Err(error)) if error.is_server_error() || error.is_unauthorized() => {
+                let remedy = ruled_as.map_or_else(String::new, |kind| {
+                    format!(
+                        "; for access rules {name} needs 'service_type = {kind}' in its [keystone_authtoken], and Nova \
+                         needs a [service_user]. Or make a credential that may do all that an administrator may, with \
+                         'quorumfence openstack bootstrap-credential --without-access-rules' or Ansible's \
+                         'quorumfence_openstack_access_rules: false'"
+                    )
+                });
                 let why = format!(
-                    "{name} is down or refuses this credential, so {needed_by} would end in ERROR; for access rules its \
-                     [keystone_authtoken] needs a service_type that the catalog has, and Nova needs a [service_user] \
-                     ({})",
+                    "{name} is down or refuses this credential, so {needed_by} would end in ERROR{remedy} ({})",
                     error.with_causes().split_whitespace().collect::<Vec<_>>().join(" ")
                 );
                 AccessCheck::failed(what, why)
@@ -86,6 +96,16 @@ impl Nova {
             Ok(Err(error)) => AccessCheck::untested(what, error.with_causes()),
             Err(_) => AccessCheck::untested(what, format!("no answer within {} s", deadline.as_secs())),
         }
+    }
+
+    /// Returns the first of these types that the catalog has.
+    async fn type_among(&self, types: &[&'static str]) -> Option<&'static str> {
+        for kind in types {
+            if self.session.endpoint_of(kind).await.is_ok() {
+                return Some(kind);
+            }
+        }
+        None
     }
 
     /// Returns the URL of the first of these services that the catalog has.

@@ -30,6 +30,10 @@ pub struct Args {
     /// The credential's name in Keystone.
     #[arg(long, value_name = "NAME", default_value = "quorumfence")]
     name: String,
+    /// Do not restrict it to the paths that controllers call, for a Cinder that refuses access rules. It may then do all
+    /// that an administrator may, at every service.
+    #[arg(long)]
+    without_access_rules: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -39,6 +43,7 @@ struct CreatedCredential {
     id: String,
     cloud: String,
     clouds: PathBuf,
+    access_rules: bool,
 }
 
 impl Printed for CreatedCredential {
@@ -46,7 +51,7 @@ impl Printed for CreatedCredential {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { clouds, cloud, out, name } = args;
+    let Args { clouds, cloud, out, name, without_access_rules } = args;
     if out.exists() {
         let message = format!("{} exists already, so nothing was done; name another file with --out", out.display());
         return Err(Failure::new(Exit::Conflict, message));
@@ -55,7 +60,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let described = openstack.read().map_err(|error| Failure::of(Exit::Usage, &error))?;
     let made = {
         let _waiting = waiting("asking Keystone for a credential");
-        openstack.nova().make_credential(&name).await
+        let nova = openstack.nova();
+        if without_access_rules {
+            nova.make_credential_without_rules(&name).await
+        } else {
+            nova.make_credential(&name).await
+        }
     };
     let made = made.map_err(|error| {
         let message = format!(
@@ -71,16 +81,20 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         );
         return Err(Failure::new(Exit::Failed, message).because(Some(&error)));
     }
-    let made = CreatedCredential { name, id: made.id, cloud, clouds: out };
+    let made = CreatedCredential { name, id: made.id, cloud, clouds: out, access_rules: !without_access_rules };
     output::print(globals.output, &[made], |made| made.iter().map(text).collect())
 }
 
 fn text(made: &CreatedCredential) -> String {
     let CreatedCredential { name, cloud, clouds, .. } = made;
     let clouds = clouds.display();
+    let reach = if made.access_rules {
+        "Nova accepts it only on the paths that controllers call, but one of them allows every action on every server"
+    } else {
+        "it has no access rules, so every service lets it do all that an administrator may"
+    };
     format!(
-        "{clouds} holds the secret of credential '{name}'. Guard it like an administrator's password: Nova accepts it only on the \
-         paths that controllers call, but one of them allows every action on every server.\nOn each controller:\n\n\
+        "{clouds} holds the secret of credential '{name}'. Guard it like an administrator's password: {reach}.\nOn each controller:\n\n\
          install -o quorumfence -m 600 {clouds} {INSTALLED}\n\nand in its controller.toml:\n\n\
          [openstack]\nclouds = \"{INSTALLED}\"\ncloud = \"{cloud}\"\n"
     )

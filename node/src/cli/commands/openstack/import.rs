@@ -160,7 +160,7 @@ impl Report {
             format!("{}: {}", Vec::from_iter(rows.iter().map(|row| row.option.as_str())).join(", "), rows[0].why)
         };
         format!(
-            "{}{steps}{}{}New segments recover with {}.\nA host is not fenced until 'quorumfence host enrol' gives it a fencing device. \
+            "{}{steps}{}{}New segments recover with {}.\nA host without a fencing device is not fenced until 'quorumfence host enrol' gives it one. \
              To see which servers would stay down, run on a controller's machine:\n  {}\n",
             section("Options of masakari.conf that are not carried over:", &Vec::from_iter(same_reason.map(line))),
             section("Not the same as in Masakari:", &self.notes),

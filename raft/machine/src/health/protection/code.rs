@@ -89,6 +89,8 @@ codes! {
         "Its fence or its admission waits, and an entry that vanishes is not noticed.";
     Unguarded = "unguarded", Host, "hosts have no start guard, and definitions of other hosts' guests",
         "'virsh start' or libvirt-guests there would run them twice.";
+    OtherMasakari = "other_masakari", Cluster, "",
+        "Both would evacuate the servers of a dead host, and two evacuations break a server.";
     Autostarts = "autostarts", Host, "hosts start protected guests by themselves when they boot",
         "When it comes back after a fence they run there and on the host that they were moved to.";
     DeviceUnidentified = "device_unidentified", Host, "hosts have a device whose UUID identifies nothing",

@@ -256,7 +256,6 @@ fn duplicate_or_invalid_segment_is_refused() {
 #[test]
 fn switches_for_nova_are_refused_elsewhere_and_all_end_with_their_segment() {
     use crate::location::PolicyChange;
-    use crate::segment::{Platform, Segment};
     use crate::switches::RecoverySwitch::{CheckAllInstances, StayInSegment};
     use crate::switches::SwitchPatch;
 
