@@ -2,6 +2,7 @@
 
 pub(crate) mod control;
 mod excuses;
+mod imported;
 mod manual;
 mod slow_nova;
 mod upgrade;
@@ -196,6 +197,7 @@ fn the_kolla_example_registers_in_keystone_once() {
     let site = controller.must("quorumfence site export");
     assert!(site.contains("instances: nova\n") && site.contains("compute_name: host1.example\n"), "{site}");
     assert!(site.contains("restart_instances: true"), "{site}");
+    assert!(controller.must("quorumfence segment recovery default").contains("stay_in_segment"));
     assert!(controller.must("quorumfence status --output json").contains("\"armed\": true"));
     controller.must("! grep -rs adm1n-secret /etc/quorumfence /tmp /var/tmp");
     let clouds = fs::read_to_string(control.path().join("clouds.yaml")).expect("it was written");

@@ -6,6 +6,9 @@ quorumfence_arm: true
 # 'kolla-ansible post-deploy' writes this file.
 quorumfence_openstack_clouds: /etc/kolla/clouds.yaml
 quorumfence_openstack_cloud: kolla-admin-internal
+# Up to 2026.1, Kolla's Cinder refuses a credential with access rules. Correct its service_type, as the manual's page on
+# containers says. Or set this, which lets the controllers' credential do all that an administrator may.
+# quorumfence_openstack_access_rules: false
 # Kolla's HAProxy has no frontend for this port while enable_masakari is off. Add one, or name a controller here.
 quorumfence_masakari_url: http://{{ kolla_internal_vip_address }}:15868
 
@@ -19,10 +22,15 @@ quorumfence_segments:
       {{ 'nova-shared-disks' if instance_disks_are_shared
       | mandatory('Set instance_disks_are_shared: true if all compute hosts reach the disks of all servers, or else false.')
       | bool else 'nova' }}
-    # As in Masakari, a crashed server is restarted if it has the metadata HA_Enabled=True.
+    # A server that has crashed or hangs is restarted if it has the metadata HA_Enabled=True. A segment that you import
+    # from Masakari gets the switches if you list it here too, with the last three lines as its rules.
     rules:
       restart_instances: true
+      stay_in_segment: true
+      restart_stalled_instances: true
+      own_restart_attempts: true
 
+quorumfence_libvirt_in_container: true
 quorumfence_agent_as_root: true
 quorumfence_agent_config:
   services: [kolla]

@@ -10,6 +10,14 @@ Values = Mapping[str, Any]
 
 BMC_KEYS = ("driver", "address", "network", "user", "password", "options", "secrets", "bind_identity")
 HOST_KEYS = ("health", "reserved", "compute_name", "vouch")
+# The rules of a segment that 'segment recovery' sets, and a site file does not hold.
+SWITCHES = (
+    "stay_in_segment",
+    "restart_stalled_instances",
+    "restart_instances_in_error_state",
+    "own_restart_attempts",
+    "check_all_instances",
+)
 
 
 class Secrets:
@@ -98,11 +106,11 @@ def probe_addresses(names: Sequence[str], answers: Sequence[str]) -> dict[str, s
     return chosen
 
 
-def host(inventory_name: str, variables: Values, secrets: Secrets, addresses: Mapping[str, str]) -> dict[str, Any]:
+def host(inventory_name: str, variables: Values, secrets: Secrets, addresses: Mapping[str, str], enrolled: Values) -> dict[str, Any]:
     name = str(variables.get("quorumfence_host_name", inventory_name)).lower()
     return {
         "name": name,
-        "segment": variables.get("quorumfence_segment", "default"),
+        "segment": variables.get("quorumfence_segment", enrolled.get(name) or "default"),
         "ping": list(dict.fromkeys(addresses.get(ping, ping) for ping in pings(inventory_name, variables))),
         **given(variables, "quorumfence_", HOST_KEYS),
         "fencing": devices(name, variables, secrets),
@@ -111,6 +119,23 @@ def host(inventory_name: str, variables: Values, secrets: Secrets, addresses: Ma
 
 def named(entries: Values) -> list[dict[str, Any]]:
     return [{"name": name, **(values or {})} for name, values in entries.items()]
+
+
+def without_switches(segment: Values) -> dict[str, Any]:
+    rules = {name: value for name, value in (segment.get("rules") or {}).items() if name not in SWITCHES}
+    others = {key: value for key, value in segment.items() if key != "rules"}
+    return {**others, "rules": rules} if rules else others
+
+
+def switch_arguments(segments: Values) -> list[list[str]]:
+    """Returns the arguments of 'segment recovery' for each segment whose rules have a switch."""
+    commands = []
+    for name, segment in segments.items():
+        rules = (segment or {}).get("rules") or {}
+        options = [f"--{rule.replace('_', '-')}={str(value).lower()}" for rule, value in rules.items() if rule in SWITCHES]
+        if options:
+            commands.append([name, *options])
+    return commands
 
 
 def site(
@@ -123,17 +148,27 @@ def site(
     notifications: Values,
     instances: str,
     addresses: Mapping[str, str] | None = None,
+    known: Values | None = None,
 ) -> dict[str, Any]:
-    """Returns the site file and its secrets. Segments that hosts name are declared too."""
+    """Returns the site file and its secrets. Segments that hosts name are declared too.
+
+    `known` has the cluster's segments and hosts. A host keeps its segment, and a segment its kind of instances, unless
+    the inventory says otherwise.
+    """
     secrets = Secrets()
-    hosts = [host(name, hostvars[name], secrets, addresses or {}) for name in hypervisors]
-    usual = {"instances": instances} if instances else {}
+    enrolled = {one["name"]: one["segment"] for one in (known or {}).get("hosts", [])}
+    hosts = [host(name, hostvars[name], secrets, addresses or {}, enrolled) for name in hypervisors]
+    shared = {one["name"] for one in (known or {}).get("segments", []) if one["instances"] == "nova-shared-disks"}
+
+    def usual(name: str) -> dict[str, str]:
+        return {"instances": "nova-shared-disks" if name in shared else instances} if instances else {}
+
     names = dict.fromkeys([*segments, *(one["segment"] for one in hosts)])
     targets = [secrets.replace(f"notifications/{one['name']}", one, ["secret", "secret_url"]) for one in named(notifications)]
     document = {
         "settings": dict(settings),
         "locations": named(locations),
-        "segments": [{"name": name, **usual, **(segments.get(name) or {})} for name in names],
+        "segments": [{"name": name, **usual(name), **without_switches(segments.get(name) or {})} for name in names],
         "hosts": hosts,
         "notifications": targets,
     }
@@ -158,4 +193,10 @@ class FilterModule:
     """The class that Ansible looks for."""
 
     def filters(self) -> dict[str, Callable[..., object]]:
-        return {"probe_names": probe_names, "probe_addresses": probe_addresses, "site": site, "to_toml": to_toml}
+        return {
+            "probe_names": probe_names,
+            "probe_addresses": probe_addresses,
+            "site": site,
+            "switch_arguments": switch_arguments,
+            "to_toml": to_toml,
+        }

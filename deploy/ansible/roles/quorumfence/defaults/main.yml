@@ -26,6 +26,9 @@ quorumfence_controller_config: {}
 quorumfence_agent_config: {}
 # For a libvirt whose socket only root may use, as in Kolla's container. The agent still has no capabilities.
 quorumfence_agent_as_root: false
+# For a libvirt in a container: installs the start guard with its libraries, and Ceph's library for the agent. The playbook
+# prints the mounts that the container lacks, and never restarts it.
+quorumfence_libvirt_in_container: false
 
 # For Ceph fencing: the controllers' keyring, its user, and a ceph.conf for those that lack one. The files are on the machine
 # that runs Ansible.
@@ -36,6 +39,8 @@ quorumfence_ceph_config: ""
 # An administrator's clouds.yaml on the machine that runs Ansible, and the cloud's name in it. Segments then belong to Nova.
 quorumfence_openstack_clouds: ""
 quorumfence_openstack_cloud: ""
+# With false, the controllers' credential may do all that an administrator may. It is for a Cinder that refuses access rules.
+quorumfence_openstack_access_rules: true
 # With these, controllers serve the Masakari API, and it is registered in Keystone.
 quorumfence_masakari_url: ""
 quorumfence_masakari_internal_url: "{{ quorumfence_masakari_url }}"
@@ -50,7 +55,7 @@ quorumfence_remove_data: false
 
 # Each hypervisor has these, which are read from the inventory and have no value here:
 #   quorumfence_host_name      its name in the cluster; default: its name in the inventory
-#   quorumfence_segment        default: "default"
+#   quorumfence_segment        default: the segment that it is in, or else "default"
 #   quorumfence_ping           addresses to ping; default: that of ansible_host, or of its name
 #   quorumfence_health, quorumfence_reserved, quorumfence_compute_name
 #   quorumfence_bmc_user, quorumfence_bmc_password

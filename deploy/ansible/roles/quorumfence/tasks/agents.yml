@@ -63,6 +63,10 @@
     daemon_reload: true
   when: quorumfence_unit.changed
 
+- name: Prepare a host whose libvirt runs in a container
+  ansible.builtin.include_tasks: container.yml
+  when: quorumfence_libvirt_in_container | bool
+
 - name: Prepare the watchdog and the BMC timer
   ansible.builtin.include_tasks: feeder.yml
 

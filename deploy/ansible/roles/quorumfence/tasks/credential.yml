@@ -25,10 +25,10 @@
 - name: Create the credential
   ansible.builtin.include_tasks: openstack.yml
   vars:
-    quorumfence_openstack_argv:
-      - bootstrap-credential
-      - --out={{ quorumfence_credential_file }}
-      - --name=quorumfence-{{ quorumfence_cluster_name }}-{{ now(utc=true, fmt='%Y%m%d%H%M%S') }}
+    quorumfence_openstack_argv: >-
+      {{ ['bootstrap-credential', '--out=' ~ quorumfence_credential_file,
+      '--name=quorumfence-' ~ quorumfence_cluster_name ~ '-' ~ now(utc=true, fmt='%Y%m%d%H%M%S')]
+      + ([] if quorumfence_openstack_access_rules | bool else ['--without-access-rules']) }}
   when: not ansible_check_mode and not quorumfence_has_credential.stat.exists
 
 - name: Read the credential  # noqa: run-once[task]

@@ -14,12 +14,26 @@
 - name: Apply the site file
   ansible.builtin.include_tasks: apply_site.yml
 
-- name: Register the Masakari API in Keystone
-  ansible.builtin.include_tasks: openstack.yml
+# Masakari's own API may have held the port when the controllers started.
+- name: Have the controllers open the port of the Masakari API
+  ansible.builtin.systemd_service:
+    name: quorumfence-controller.service
+    state: reloaded
+  changed_when: false
+  when: quorumfence_masakari_url != '' and inventory_hostname in groups['quorumfence_controllers'] and not ansible_check_mode
+
+- name: Print the mounts that libvirt's container needs  # noqa: run-once[task]
   vars:
-    quorumfence_openstack_argv: [register, --url, "{{ quorumfence_masakari_url }}", --internal-url, "{{ quorumfence_masakari_internal_url }}"]
-    quorumfence_is_dry_run: "{{ ansible_check_mode }}"
-  when: quorumfence_openstack_clouds != '' and quorumfence_masakari_url != ''
+    quorumfence_unguarded: >-
+      {{ groups['quorumfence_hypervisors'] | map('extract', hostvars) | selectattr('quorumfence_missing_mounts', 'defined')
+      | selectattr('quorumfence_missing_mounts', 'truthy') | map(attribute='inventory_hostname') }}
+  ansible.builtin.debug:
+    msg:
+      - libvirt does not run the start guard on {{ quorumfence_unguarded | join(', ') }}. Its container needs three mounts.
+      - With Kolla, add this line to globals.yml, run 'kolla-ansible reconfigure --tags nova', and run this playbook again.
+      - "nova_libvirt_extra_volumes: ['{{ hostvars[quorumfence_unguarded[0]].quorumfence_missing_mounts | join(\"', '\") }}']"
+  when: quorumfence_unguarded | length > 0
+  run_once: true
 
 - name: Read the status
   ansible.builtin.include_tasks: status.yml
@@ -27,11 +41,10 @@
 - name: List the controllers
   ansible.builtin.include_tasks: members.yml
 
-- name: Check and arm the cluster  # noqa: run-once[task]
+- name: Check the cluster  # noqa: run-once[task]
   vars:
     # The doctor always fails while a voter is silent, and the plan of --check may be what cures its findings.
     quorumfence_must_be_well: "{{ quorumfence_silent_voters | length == 0 and not ansible_check_mode }}"
-    quorumfence_arms: "{{ quorumfence_arm | bool and quorumfence_status.neverArmed and quorumfence_silent_voters | length == 0 }}"
   delegate_to: "{{ quorumfence_admin }}"
   run_once: true
   block:
@@ -75,6 +88,20 @@
             quorumfence_other_stops: "{{ quorumfence_report.stdout | quorumfence.ha.stops_beside_voters(quorumfence_their_hosts) }}"
           when: quorumfence_other_stops | length > 0
 
+# After the doctor, who finds another Masakari only while the catalog still names it.
+- name: Register the Masakari API in Keystone
+  ansible.builtin.include_tasks: openstack.yml
+  vars:
+    quorumfence_openstack_argv: [register, --url, "{{ quorumfence_masakari_url }}", --internal-url, "{{ quorumfence_masakari_internal_url }}"]
+    quorumfence_is_dry_run: "{{ ansible_check_mode }}"
+  when: quorumfence_openstack_clouds != '' and quorumfence_masakari_url != ''
+
+- name: Arm a new cluster  # noqa: run-once[task]
+  vars:
+    quorumfence_arms: "{{ quorumfence_arm | bool and quorumfence_status.neverArmed and quorumfence_silent_voters | length == 0 }}"
+  delegate_to: "{{ quorumfence_admin }}"
+  run_once: true
+  block:
     - name: Arm the cluster
       ansible.builtin.command:
         argv: [quorumfence, arm, --reason, deployed by Ansible]

@@ -3,7 +3,8 @@ quorumfence_name: "{{ quorumfence_host_name | default(inventory_hostname) | lowe
 quorumfence_controller_file: /var/lib/quorumfence/controller.toml
 quorumfence_agent_file: /var/lib/quorumfence-agent/agent.toml
 quorumfence_context_file: ~/.config/quorumfence/operator.toml
-quorumfence_credential_file: /etc/quorumfence/clouds.yaml
+# Each kind has its own file, so that a change of the kind makes a credential, and restarts the controllers with it.
+quorumfence_credential_file: /etc/quorumfence/clouds{{ '' if quorumfence_openstack_access_rules | bool else '-without-rules' }}.yaml
 quorumfence_ca_file: /etc/quorumfence/openstack-ca.pem
 quorumfence_agent_drop_in: /etc/systemd/system/quorumfence-agent.service.d/50-ansible.conf
 quorumfence_advertise: "{{ '[%s]' % quorumfence_address if ':' in quorumfence_address else quorumfence_address }}:7420"
@@ -41,6 +42,7 @@ quorumfence_generated: >-
   {{ groups['quorumfence_hypervisors'] | default([]) | quorumfence.ha.site(hostvars,
   settings=quorumfence_settings, locations=quorumfence_locations, segments=quorumfence_segments,
   notifications=quorumfence_notifications, addresses=quorumfence_probe_addresses,
+  known=quorumfence_known | default({}),
   instances='nova' if quorumfence_openstack_clouds != '' else '') }}
 
 quorumfence_own_segment: "{{ quorumfence_segments[quorumfence_segment | default('default')] | default({}, true) }}"
