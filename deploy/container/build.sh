@@ -24,7 +24,7 @@ base=${3:-}
 if [ -z "$base" ]; then
     # shellcheck disable=SC2016 # It is apt's variable.
     mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' 'Codename: bookworm' | head -n 1)
-    mmdebstrap --quiet --variant=apt --include=ca-certificates,curl,libvirt0,passwd \
+    mmdebstrap --quiet --variant=apt --include=ca-certificates,curl,librbd1,libvirt0,passwd \
         bookworm "$work/base.tar" "${mirror:?run 'apt-get update' on a Debian 12, or give BASE}" >&2
     container=$(build from scratch)
     build add --quiet "$container" "$work/base.tar" / >/dev/null

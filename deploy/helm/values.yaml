@@ -34,3 +34,22 @@ resources:
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
+
+# The agents, as a DaemonSet beside a libvirt that Kubernetes runs. They need 'addresses'.
+agents:
+  enabled: false
+  # A Secret whose key 'token' holds a join token for agents. Only a node that has not joined yet reads it.
+  tokenSecret: ""
+  # Keys of agent.toml, as TOML.
+  config: |
+    services = ["nova-compute-process"]
+  nodeSelector:
+    openstack-compute-node: enabled
+  # An agent that is evicted leaves its host unwatched, and gets it fenced after the stop grace.
+  priorityClassName: system-node-critical
+  tolerations:
+    - operator: Exists
+  resources:
+    requests:
+      cpu: 50m
+      memory: 128Mi

@@ -7,6 +7,12 @@ app.kubernetes.io/name: quorumfence
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* The controllers' Services and budget must not select the agents. */}}
+{{- define "quorumfence.agentLabels" -}}
+app.kubernetes.io/name: quorumfence-agent
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{/* Every controller's address, separated by blanks. */}}
 {{- define "quorumfence.addresses" -}}
 {{- $name := include "quorumfence.name" . }}

@@ -78,6 +78,10 @@ def install():
         run("helm", "lint", "--strict", CHART, *values, *more)
         Path("rendered.yaml").write_text(run("helm", "template", "qf", CHART, "--namespace", "ha", *values, *more))
         run("kubectl", "--namespace", "ha", "apply", "--dry-run=server", "--validate=strict", "--filename", "rendered.yaml")
+    # The agents need the node's own namespaces and directories, which "restricted" forbids.
+    agents = ["--set", "agents.enabled=true", "--set", "agents.tokenSecret=token"]
+    Path("rendered.yaml").write_text(run("helm", "template", "qf", CHART, *values, *outside, *agents))
+    assert "daemonset.apps/qf-agent" in run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--filename", "rendered.yaml")
     for wrong in ("replicas=2", "addresses={a:1}", "image.repository="):
         assert subprocess.run(["helm", "template", CHART, *values, "--set", wrong], capture_output=True, check=False).returncode != 0
     run("helm", "install", "qf", CHART, "--namespace", "ha", *values)

@@ -23,10 +23,14 @@ pub const PRESETS: [(&str, &[&str]); 3] = [
     ("kolla", &["kolla-nova_compute-container.service", "kolla-nova_libvirt-container.service"]),
 ];
 
+/// The preset for a `nova-compute` without a unit.
+const PROCESS_PRESET: &str = "nova-compute-process";
+
 /// Returns the units of a preset, or the unit of that name.
 pub fn group(name: &str) -> Result<UnitGroup, String> {
     let units = match PRESETS.iter().find(|(preset, _)| *preset == name) {
         Some((_, units)) => units.iter().map(ToString::to_string).collect(),
+        None if name == PROCESS_PRESET => vec![super::processes::NOVA_COMPUTE.into()],
         None => vec![unit(name)?],
     };
     Ok(UnitGroup { name: name.into(), units })

@@ -407,7 +407,12 @@ fn of_monitors(host: &Host) -> Vec<Finding> {
 
     // A failed service needs a person once its restarts have had their time.
     let units = report.units.iter().map(|(name, unit)| format!("{name} has failed with {}", unit.reason));
-    let advice = "Run 'systemctl --failed' on {name}, and repair and start the unit.";
+    // A name without a dot is a process that has no unit.
+    let advice = if report.units.keys().any(|name| name.contains('.')) {
+        "Run 'systemctl --failed' on {name}, and repair and start the unit."
+    } else {
+        "Repair its pod or its container on {name}."
+    };
     add(Code::ServiceFailed, advice, host.life.monitors.degraded, units.collect());
 
     let mut lost =

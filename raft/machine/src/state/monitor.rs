@@ -269,7 +269,9 @@ fn compare_host_faults(
 /// Returns a failed unit's record of restarts with one more, or `None` if no restart is due.
 fn next_restart(state: &State, host: &Host, name: &str, unit: &UnitFault, clock: ClusterTime) -> Option<UnitRestarts> {
     let restarts_max = state.settings().max_restart_attempts;
-    if !guest::may_restart_on(state, host) || restarts_max == 0 {
+    // A name without a dot is a process that has no unit. Whatever has started it restarts it.
+    let is_process = state.version() >= Version::HAS_SWITCHES && !name.contains('.');
+    if !guest::may_restart_on(state, host) || restarts_max == 0 || is_process {
         return None;
     }
     let earlier = match host.life.monitors.units.get(name) {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use quorumfence_drivers::feeder::FeederClient;
 use quorumfence_drivers::hypervisor::libvirt::{GuestAgents, TargetChecker};
 use quorumfence_drivers::monitor::heartbeat_files::HeartbeatFiles;
+use quorumfence_drivers::monitor::processes::UnitsAndProcesses;
 use quorumfence_drivers::monitor::services;
-use quorumfence_drivers::monitor::systemd::Systemd;
 use quorumfence_machine::Millis;
 use quorumfence_node_core::agent::{GuestChecks, Monitors};
 use quorumfence_raft::{Clock, SystemClock};
@@ -44,7 +44,7 @@ pub(super) fn configured(config: &config::Agent, hypervisor: &HostHypervisor, is
             .hypervisor
             .starts_with("qemu")
             .then(|| Arc::new(TargetChecker::new(&config.hypervisor).with_stores(storage.clone())) as _),
-        services: (!groups.is_empty()).then(|| (Arc::new(Systemd::default()) as _, groups)),
+        services: (!groups.is_empty()).then(|| (Arc::new(UnitsAndProcesses::default()) as _, groups)),
         directories: paths.into_iter().map(files).collect(),
         storage: storage.map(|stores| stores as _),
         state: super::guard_files(config).map(|files| Arc::new(files.state_client()) as _),
