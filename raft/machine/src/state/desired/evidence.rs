@@ -178,6 +178,8 @@ fn compare(state: &State, guest: &Instance, owner: &Host, desired: &mut DesiredS
         }
         InstanceState::Running | InstanceState::Moving => {
             judge_run(state, guest, owner, facts, desired);
+            // A stop of the agent that is long over must not become the beginning of an outage.
+            follow_announcement(state, owner, facts, desired);
             judge_impairment(state, guest, desired);
         }
         InstanceState::Migrated if desired.should_run() => desired.keep_outage(state, OutageCause::MigratedAway),

@@ -292,6 +292,24 @@ fn a_guest_that_was_saved_to_a_file_is_left_to_a_person_once_libvirt_has_forgott
 }
 
 #[test]
+fn a_stall_does_not_count_from_an_earlier_restart_of_the_agent() {
+    let began = [false, true].map(|has_restarted| {
+        let mut rig = site();
+        if has_restarted {
+            announce(&mut rig, 1000, Some(StopKind::Agent));
+            announce(&mut rig, 2000, None);
+        }
+        rig.clock += 600_000;
+        let stalled =
+            GuestDetails { stall: crate::added::Added("its QEMU does not answer".into()), ..Default::default() };
+        let report = AgentReport { listed: Millis(600_000), ..list(1, &[1], Running, &stalled) };
+        rig.ok(Change::AgentReport { host: host(1), report });
+        desired(&rig).outage.as_ref().unwrap().began
+    });
+    assert_eq!(began[0], began[1]);
+}
+
+#[test]
 fn a_guest_that_ends_while_its_agent_is_stopped_is_left_to_a_person() {
     for (listed, cause) in [(2500, Some(OutageCause::Unexplained)), (60_000, None)] {
         let mut rig = site();
