@@ -5,21 +5,6 @@
   delegate_to: "{{ quorumfence_admin }}"
   run_once: true
   block:
-    - name: List the segments and hosts that exist
-      ansible.builtin.command:
-        argv: [quorumfence, "{{ item }}", list, --output, json]
-      loop: [segment, host]
-      check_mode: false
-      changed_when: false
-      register: quorumfence_listed
-
-    # An import from Masakari makes segments and moves hosts. Only the inventory's own word undoes that.
-    - name: Note them
-      ansible.builtin.set_fact:
-        quorumfence_known:
-          segments: "{{ (quorumfence_listed.results[0].stdout | from_json)['items'] }}"
-          hosts: "{{ (quorumfence_listed.results[1].stdout | from_json)['items'] }}"
-
     - name: Make a temporary file for --check
       ansible.builtin.tempfile:
         suffix: -site.yaml
@@ -66,15 +51,6 @@
       ansible.builtin.debug:
         msg: "{{ quorumfence_apply.stderr_lines }}"
       failed_when: quorumfence_apply.rc != 0
-
-    # If nothing would change, the command shows the segment's rules.
-    - name: Set the recovery switches, which a site file does not hold
-      ansible.builtin.command:
-        argv: "{{ ['quorumfence', 'segment', 'recovery'] + item + ['--output', 'json'] }}"
-      loop: "{{ quorumfence_segments | quorumfence.ha.switch_arguments }}"
-      register: quorumfence_switched
-      changed_when: quorumfence_switched.rc == 0 and 'rules' not in (quorumfence_switched.stdout | from_json)['items'][0]
-      when: not ansible_check_mode
   always:
     - name: Delete the temporary file
       ansible.builtin.file:

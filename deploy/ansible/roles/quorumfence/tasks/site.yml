@@ -11,8 +11,38 @@
     - name: Skip the steps that need a cluster
       ansible.builtin.meta: end_role
 
+- name: Find out what the cluster has  # noqa: run-once[task]
+  delegate_to: "{{ quorumfence_admin }}"
+  run_once: true
+  block:
+    - name: List the segments and hosts that exist
+      ansible.builtin.command:
+        argv: [quorumfence, "{{ item }}", list, --output, json]
+      loop: [segment, host]
+      check_mode: false
+      changed_when: false
+      register: quorumfence_listed
+
+    # An import from Masakari makes segments and moves hosts. Only the inventory's own word undoes that.
+    - name: Note them
+      ansible.builtin.set_fact:
+        quorumfence_known:
+          segments: "{{ (quorumfence_listed.results[0].stdout | from_json)['items'] }}"
+          hosts: "{{ (quorumfence_listed.results[1].stdout | from_json)['items'] }}"
+
 - name: Apply the site file
   ansible.builtin.include_tasks: apply_site.yml
+
+# If nothing would change, the command shows the segment's rules.
+- name: Set the recovery switches, which a site file does not hold  # noqa: run-once[task]
+  ansible.builtin.command:
+    argv: "{{ ['quorumfence', 'segment', 'recovery'] + item + ['--output', 'json'] }}"
+  loop: "{{ quorumfence_segments | quorumfence.ha.switch_arguments }}"
+  register: quorumfence_switched
+  changed_when: quorumfence_switched.rc == 0 and 'rules' not in (quorumfence_switched.stdout | from_json)['items'][0]
+  when: not ansible_check_mode
+  delegate_to: "{{ quorumfence_admin }}"
+  run_once: true
 
 # Masakari's own API may have held the port when the controllers started.
 - name: Have the controllers open the port of the Masakari API
