@@ -27,8 +27,9 @@ pub(super) use self::failures::{ByDesiredState, requested};
 pub(crate) use self::steps::{CrashRemedy, StartHold};
 use super::indexed::Grouped;
 use super::{Instance, State};
-use crate::desired::{DesiredState, GuestOutage, Intent, OutageCause, StartAttempts};
+use crate::desired::{AnnouncedStop, DesiredState, GuestOutage, Intent, OutageCause, StartAttempts};
 use crate::id::{HostId, InstanceId};
+use crate::lifecycle::StopKind;
 use crate::outcome::InstanceState;
 use crate::time::{Millis, WallMillis};
 use crate::version::Version;
@@ -217,13 +218,22 @@ impl DesiredState {
             outage.began = if earlier.began == WallMillis(0) { outage.began } else { earlier.began };
             outage.moves = earlier.moves;
             outage.moves_tried = earlier.moves_tried;
-        } else if let Some(stop) = self.announced_stop {
+        } else if let Some(stop) = self.stop_that_hid_the_guest(state, cause) {
             // The cluster has not seen the guest since.
             outage.began = stop.logged;
         } else if cause == OutageCause::Stall {
             outage.began = WallMillis(outage.began.0.saturating_sub(STALL_TIME.0));
         }
         self.outage = Some(outage);
+    }
+
+    /// Returns the announced stop since which a guest may have been down. A stop of the agent is remembered until the
+    /// next inventory, which may be days later. Once the agent is back, it dates only an end that nobody has seen.
+    fn stop_that_hid_the_guest(&self, state: &State, cause: OutageCause) -> Option<AnnouncedStop> {
+        let stop = self.announced_stop?;
+        let owner = self.last_run.as_ref().and_then(|run| state.host(&run.host));
+        let is_agent_back = stop.kind == StopKind::Agent && owner.is_some_and(|owner| owner.announced_stop().is_none());
+        if is_agent_back && cause != OutageCause::Unexplained { None } else { Some(stop) }
     }
 
     /// Like [`Self::set_outage`], unless the outage has this cause already.

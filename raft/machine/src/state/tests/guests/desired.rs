@@ -310,6 +310,25 @@ fn a_stall_does_not_count_from_an_earlier_restart_of_the_agent() {
 }
 
 #[test]
+fn a_crash_does_not_count_from_an_earlier_restart_of_the_agent() {
+    let began = [false, true].map(|has_restarted| {
+        let mut rig = site();
+        if has_restarted {
+            announce(&mut rig, 1000, Some(StopKind::Agent));
+            announce(&mut rig, 2000, None);
+        }
+        rig.clock += 600_000;
+        let mut report = AgentReport { listed: Millis(600_000), ..listing(Crashed) };
+        let fault = GuestFault { kind: FaultKind::Crashed, since: Some(Millis(600_000)) };
+        host_details(&mut report).monitors.guests.insert(instance(1), fault);
+        rig.ok(Change::AgentReport { host: host(1), report });
+        assert_eq!(desired(&rig).outage_cause(), Some(OutageCause::Crash));
+        desired(&rig).outage.as_ref().unwrap().began
+    });
+    assert_eq!(began[0], began[1]);
+}
+
+#[test]
 fn a_guest_that_ends_while_its_agent_is_stopped_is_left_to_a_person() {
     for (listed, cause) in [(2500, Some(OutageCause::Unexplained)), (60_000, None)] {
         let mut rig = site();
