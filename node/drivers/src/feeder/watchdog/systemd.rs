@@ -38,7 +38,8 @@ fn systemctl(arguments: &[&str]) -> Result<String, String> {
 /// systemd would feed the device at a shutdown, and so keep a host alive that counts as reset.
 fn check_systemd_use(properties: &str) -> Result<(), String> {
     let mut used = properties.lines().filter_map(|line| line.split_once('='));
-    let Some((property, _)) = used.find(|(_, value)| !["0", "infinity"].contains(value)) else { return Ok(()) };
+    // "infinity" is how systemd shows the setting "default", which uses the device with the timeout that it has.
+    let Some((property, _)) = used.find(|(_, value)| *value != "0") else { return Ok(()) };
     let setting = SYSTEMD_USES.iter().find(|(_, known)| *known == property).map_or(property, |(setting, _)| setting);
     Err(format!("systemd uses the watchdog too; set {setting}=off in system.conf, and run 'systemctl daemon-reexec'"))
 }
@@ -50,7 +51,10 @@ mod tests {
     #[test]
     fn systemds_default_for_reboots_is_refused() {
         assert_eq!(check_systemd_use("RuntimeWatchdogUSec=0\nRebootWatchdogUSec=0\n"), Ok(()));
-        let refusal = check_systemd_use("RuntimeWatchdogUSec=0\nRebootWatchdogUSec=10min\n").unwrap_err();
-        assert!(refusal.contains("set RebootWatchdogSec=off"), "{refusal}");
+        for value in ["10min", "infinity"] {
+            let refusal =
+                check_systemd_use(&format!("RuntimeWatchdogUSec=0\nRebootWatchdogUSec={value}\n")).unwrap_err();
+            assert!(refusal.contains("set RebootWatchdogSec=off"), "{refusal}");
+        }
     }
 }
