@@ -183,6 +183,8 @@ impl Version {
     pub(crate) const REPEATS_POWER_ON: Self = Self(7);
     /// From this one on disks that no witness can see prevent the fence of a frozen host, and a guest's rest does not.
     pub(crate) const DOUBTS_UNSEEN_DISKS: Self = Self(7);
+    /// From this one on a lease counts only if the watchdog that was armed is the one that was drilled.
+    pub(crate) const CHECKS_ARMED_WATCHDOG: Self = Self(7);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

@@ -30,7 +30,7 @@ pub fn free_watchdog() -> Result<String, String> {
 #[derive(Debug)]
 pub struct LinuxWatchdog {
     root: PathBuf,
-    /// The device that the operator has chosen; empty for the first that can reset the host.
+    /// The device that the operator has chosen; empty for the first that is free and can reset the host.
     choice: String,
     /// The open device, with the name of its driver.
     armed: Mutex<Option<(File, String)>>,
@@ -223,6 +223,16 @@ mod tests {
         for (choice, words) in [("/dev/watchdog0", "only raises an alarm"), ("typo", "/dev/watchdog1 (iTCO_wdt)")] {
             let refusal = LinuxWatchdog::new(root.path()).choosing(choice).examine().await.unwrap_err();
             assert!(refusal.contains(words), "{refusal}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_device_that_is_in_use_is_passed_over_and_its_twin_has_another_name() {
+        for (second, name) in [(("identity", "wdat_wdt"), "wdat_wdt"), (ITCO, "iTCO_wdt at watchdog1")] {
+            let root = host_with(&[&[ITCO, ("state", "active")], &[second]]);
+            assert_eq!(LinuxWatchdog::new(root.path()).examine().await, Ok(name.into()));
+            let refusal = LinuxWatchdog::new(root.path()).choosing("watchdog0").examine().await.unwrap_err();
+            assert!(refusal.contains("is in use"), "{refusal}");
         }
     }
 

@@ -1,5 +1,6 @@
 //! The choice of a host's watchdog, by what sysfs says about each. Nothing here opens a device.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fmt, fs, io};
 
@@ -47,11 +48,15 @@ impl Device {
             || self.driver.eq_ignore_ascii_case(choice)
     }
 
+    fn is_software(&self) -> bool {
+        self.driver.starts_with(SOFTWARE)
+    }
+
     /// Returns why it cannot be armed, or would prove nothing.
     fn check(&self) -> Result<(), String> {
         if self.driver.is_empty() {
             Err(format!("its kernel does not say what /dev/{} is; it lacks CONFIG_WATCHDOG_SYSFS", self.file))
-        } else if self.driver == SOFTWARE {
+        } else if self.is_software() {
             Err("its watchdog is softdog, which hangs with the kernel; load a hardware driver".into())
         } else if self.only_alarms {
             Err(format!("{self} {ONLY_ALARMS}; load the driver of its chipset, such as iTCO_wdt"))
@@ -71,22 +76,37 @@ impl fmt::Display for Device {
     }
 }
 
-/// Returns the chosen device if it is free to be armed. An empty choice stands for the first that can reset the host.
+/// Returns the chosen device if it is free to be armed. An empty choice stands for the first such device.
 pub(super) fn find(root: &Path, choice: &str) -> Result<Device, String> {
-    let mut devices = Vec::new();
-    for entry in fs::read_dir(root.join(CLASS)).into_iter().flatten().flatten() {
-        devices.push(Device::read(&entry)?);
-    }
+    let mut devices = list(root)?;
     if devices.is_empty() {
         return Err("it has no watchdog; load the driver of its chipset, such as iTCO_wdt or sp5100_tco".into());
     }
-    devices.sort_by_cached_key(|device| (device.driver == SOFTWARE || device.only_alarms, device.file.clone()));
+    // If none is free, the refusal is about the most promising one.
+    devices.sort_by_key(|device| (device.check().is_err(), device.is_software() || device.only_alarms));
     let Some(device) = devices.iter().find(|device| choice.is_empty() || device.is_named(choice)) else {
         let all = Vec::from_iter(devices.iter().map(ToString::to_string)).join(", ");
         return Err(format!("it has no watchdog {choice:?}; set the feeder's QUORUMFENCE_WATCHDOG to one of {all}"));
     };
     device.check()?;
     Ok(device.clone())
+}
+
+/// Returns the devices in the order of their files.
+pub(super) fn list(root: &Path) -> Result<Vec<Device>, String> {
+    let mut devices = Vec::new();
+    for entry in fs::read_dir(root.join(CLASS)).into_iter().flatten().flatten() {
+        devices.push(Device::read(&entry)?);
+    }
+    devices.sort_by(|one, other| one.file.cmp(&other.file));
+    // A drill is recorded under this name, and must not count for a second device of the same kind.
+    let mut names = BTreeSet::new();
+    for device in devices.iter_mut().filter(|device| !device.driver.is_empty()) {
+        if !names.insert(device.driver.clone()) {
+            device.driver = format!("{} at {}", device.driver, device.file);
+        }
+    }
+    Ok(devices)
 }
 
 /// Returns an empty text for an attribute that this kernel or driver does not have.

@@ -280,6 +280,7 @@ pub(super) fn reported(state: &mut State, name: &HostId) -> Vec<Event> {
     let mut events = Vec::new();
     if let Some(offer) = host.lease()
         && has_taken_offer(host, offer, &feeder)
+        && (state.version() < Version::CHECKS_ARMED_WATCHDOG || has_armed_the_tried_device(host, &feeder))
     {
         let armed = Lease {
             grant: offer.grant.clone(),
@@ -314,6 +315,14 @@ fn has_taken_offer(host: &Host, lease: &Lease, feeder: &FeederReport) -> bool {
         && host.reported_boot() == Some(lease.grant.mailbox.boot)
         && WATCHDOG_TIMEOUTS.contains(&feeder.timeout)
         && !feeder.directory_id.is_empty()
+}
+
+/// A feeder may have chosen another device since the offer, and no drill has shown that this one resets the host.
+fn has_armed_the_tried_device(host: &Host, feeder: &FeederReport) -> bool {
+    match host.watchdog_drill() {
+        Some(drill) => drill.driver == feeder.driver,
+        None => host.has_drilled_watchdog(),
+    }
 }
 
 /// Returns a host's lease if both its channels were closed long enough ago.

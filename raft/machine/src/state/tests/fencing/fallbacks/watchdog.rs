@@ -127,6 +127,21 @@ fn expire(rig: &Rig) -> Change {
 }
 
 #[test]
+fn a_lease_does_not_count_for_another_watchdog_than_the_drilled_one() {
+    let mut in_drill = drained(Version::NEWEST);
+    in_drill.ok(step(FallbackStep::Drill));
+    advance(&mut in_drill);
+    for (mut rig, boot_number, guests) in [(offered(Version::NEWEST), 11, &[4][..]), (in_drill, 1, &[][..])] {
+        let other = FeederReport { driver: "wdat_wdt".into(), ..armed_feeder(&rig) };
+        report(&mut rig, 1, boot_number, guests, other);
+        assert_eq!(stage(&rig), Some(LeaseStage::Offered));
+        let tried = armed_feeder(&rig);
+        report(&mut rig, 1, boot_number, guests, tried);
+        assert_eq!(stage(&rig), Some(LeaseStage::Armed));
+    }
+}
+
+#[test]
 fn a_drill_passes_only_if_the_host_died_between_the_end_of_its_lease_and_the_bound_of_a_proof() {
     let result = |version, died, why| {
         let mut rig = drilling(version);
