@@ -10,7 +10,7 @@ use std::io;
 pub use self::bmc_timer::InBandTimer;
 pub use self::mailboxes::MailboxFiles;
 pub use self::socket::{FeederClient, FeederSocket};
-pub use self::watchdog::{LinuxWatchdog, free_watchdog};
+pub use self::watchdog::{LinuxWatchdog, free_watchdog, is_watchdog_armed, load_watchdog_driver};
 
 /// The feeder's directory, below the root of the file system. Its content must last for exactly one boot.
 const DIRECTORY: &str = "run/quorumfence-feeder";

@@ -56,7 +56,7 @@ pub(super) fn require(unit: &str, option: &str) -> Result<(), Failure> {
 }
 
 /// systemd bounds a start by the unit's own timeout.
-fn systemctl(arguments: &[&str]) -> Result<(), String> {
+pub(super) fn systemctl(arguments: &[&str]) -> Result<(), String> {
     let ran =
         Command::new("systemctl").args(arguments).stdin(Stdio::null()).output().map_err(|error| error.to_string())?;
     if ran.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&ran.stderr).trim().into()) }

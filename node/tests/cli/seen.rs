@@ -22,7 +22,9 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 30] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 32] = [
+    ("agent watchdog setup", SYSTEMD, "package/feeder", PREPARED),
+    ("agent watchdog undo", SYSTEMD, "package/feeder", PREPARED),
     (
         "bug-report",
         "it has this machine's logs",
@@ -106,6 +108,8 @@ const NO_END: &str = "it never ends";
 const FIGURES: &str = "it tells what it measured, which differs from run to run";
 const LIBVIRT: &str = "it needs a host with a libvirt of its own";
 const OLD_DEFINITION: &str = "an_old_definition_and_its_saved_image_are_kept_and_do_not_start";
+const SYSTEMD: &str = "it changes the settings of systemd";
+const PREPARED: &str = "one_command_prepares_a_host_for_every_boot_and_another_undoes_it";
 const CLOUD: &str = "it needs a cloud";
 const CREDENTIAL: &str = "nova_takes_a_credential_for_controllers_on_their_paths_only";
 

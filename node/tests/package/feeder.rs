@@ -61,3 +61,43 @@ fn the_feeder_starts_with_the_agent_names_each_missing_step_and_follows_an_upgra
     machine.must("dpkg --remove quorumfence");
     machine.must(&format!("! systemctl is-active {UNIT}"));
 }
+
+/// This machine's kernel loads no modules. So `modprobe` is a script that knows one driver, and `/sys/class` is empty.
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
+fn one_command_prepares_a_host_for_every_boot_and_another_undoes_it() {
+    const MODPROBE: &str = r#"#!/bin/sh
+case $1 in
+--resolve-alias) printf 'lpc_ich\niTCO_wdt\n' ;;
+--show-depends) [ $2 = iTCO_wdt ] && echo "insmod /kernel/drivers/watchdog/$2.ko" || echo "insmod /kernel/drivers/mfd/$2.ko" ;;
+*) echo $1 >>/loaded; mkdir -p /sys/class/watchdog/watchdog0; echo $1 >/sys/class/watchdog/watchdog0/identity ;;
+esac
+"#;
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let machine = Machine::boot(&package(built.path()));
+    machine.must("dpkg --install /quorumfence.deb && mount -t tmpfs class /sys/class && mount -t tmpfs bus /sys/bus");
+    machine.must(&format!("cd /usr/sbin && rm modprobe && cat >modprobe <<'END'\n{MODPROBE}END\nchmod +x modprobe"));
+    let settings = "systemctl show --property RebootWatchdogUSec --value && systemctl show --property LoadState --value sleep.target";
+    let before = machine.must(settings);
+
+    let said = machine.must("! quorumfence agent watchdog setup 2>&1");
+    assert!(said.contains("Masked sleep.target") && said.contains("no watchdog driver for its hardware"), "{said}");
+    assert_eq!(machine.must(settings), "0\nmasked\n");
+
+    machine.must("cd /sys/bus && mkdir -p platform/devices/a && echo platform:iTCO_wdt >platform/devices/a/modalias");
+    let found = "This host has the watchdog /dev/watchdog0 (iTCO_wdt). It counts once it has passed a drill.\n";
+    assert_eq!(machine.must("quorumfence agent watchdog setup"), format!("Loaded the driver iTCO_wdt.\n{found}"));
+    assert_eq!(machine.must("quorumfence agent watchdog setup"), format!("Nothing had to be changed.\n{found}"));
+    // As after a boot.
+    machine.must(&format!("rm -r /sys/class/watchdog && systemctl start {UNIT}"));
+    assert_eq!(machine.must("cat /loaded"), "iTCO_wdt\niTCO_wdt\n");
+
+    machine.must("touch /run/quorumfence-feeder/armed && ! quorumfence agent watchdog undo");
+    assert_eq!(machine.must(settings), "0\nmasked\n");
+    machine.must("rm /run/quorumfence-feeder/armed && quorumfence agent watchdog undo");
+    assert_eq!(machine.must(settings), before);
+    machine.must(&format!("! systemctl cat {UNIT} | grep ExecStartPre"));
+
+    machine.must("systemctl mask sleep.target && quorumfence agent watchdog setup && quorumfence agent watchdog undo");
+    assert!(machine.must(settings).ends_with("masked\n"), "an operator's own mask stays");
+}

@@ -3,6 +3,7 @@
 //! Opening the device arms it, and both opening and closing feed it. So it is examined through sysfs, and a file marks it
 //! as armed for any later process of the same boot.
 
+mod driver;
 mod setup;
 mod sysfs;
 mod systemd;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorumfence_machine::{Millis, WatchdogNotes};
 
+pub use self::driver::load_watchdog_driver;
 use crate::order::WatchdogDevice;
 use crate::single_flight::{SingleFlight, lock};
 
@@ -24,6 +26,11 @@ const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns the driver of the watchdog that a feeder would arm, or why there is none. It opens no device.
 pub fn free_watchdog() -> Result<String, String> {
     sysfs::find(Path::new("/"), "").map(|device| device.driver)
+}
+
+/// Returns whether a feeder has armed this host's watchdog, and has not disarmed it.
+pub fn is_watchdog_armed() -> bool {
+    LinuxWatchdog::new(Path::new("/")).marker().exists()
 }
 
 /// A hardware watchdog of this host.

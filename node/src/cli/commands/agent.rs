@@ -5,6 +5,7 @@ pub(super) mod join;
 mod release;
 mod run;
 mod state_service;
+mod watchdog;
 
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::daemon::feeder;
@@ -23,11 +24,14 @@ pub enum Verb {
     /// Manage the libvirt hook that keeps protected guests from being started twice.
     #[command(subcommand)]
     Guard(guard::Verb),
+    /// Prepare this host for self-fencing, or undo that.
+    #[command(subcommand)]
+    Watchdog(watchdog::Verb),
     /// Read and restore guests' TPM state and UEFI variables for this host's agent. Needs root; the package starts it.
     StateService,
     /// Feed this host's watchdog and restart its BMC's timer, if its segment asks for that. Needs root; the package starts it.
     Feeder {
-        /// The watchdog to use: its file, or its identity in /sys/class/watchdog. By default the first that can reset the host.
+        /// The watchdog to use: its file, or its identity in /sys/class/watchdog. By default the first that is free and can reset the host.
         #[arg(long, value_name = "DEVICE", env = "QUORUMFENCE_WATCHDOG")]
         watchdog: Option<String>,
     },
@@ -43,6 +47,7 @@ impl Verb {
             Self::Join(args) => join::run(args, globals).await,
             Self::Release(args) => release::run(args, globals).await,
             Self::Guard(verb) => verb.run(globals),
+            Self::Watchdog(verb) => verb.run(globals),
             Self::StateService => state_service::run(),
             Self::Feeder { watchdog } => feeder::run_with(&watchdog.unwrap_or_default()).await.map_err(|error| {
                 Failure::new(

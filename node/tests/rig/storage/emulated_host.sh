@@ -14,7 +14,10 @@ machine=$host/machine
 export KERNEL_ROOT="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/full-kernel"
 
 cat >"$machine/init.sh" <<END
-modprobe --dirname $KERNEL_ROOT --all virtio_net i6300esb ipmi_si ipmi_devintf
+modprobe --dirname $KERNEL_ROOT --all virtio_net ipmi_si ipmi_devintf
+# As Ubuntu has it.
+echo 'blacklist i6300esb' >/etc/modprobe.d/watchdogs.conf
+MODPROBE_OPTIONS="--dirname $KERNEL_ROOT" $program agent watchdog load
 mount -t virtiofs rig $rig
 mount --bind $host/etc /etc/libvirt
 mount --bind $host/log /var/log/libvirt

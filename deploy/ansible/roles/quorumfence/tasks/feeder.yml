@@ -1,34 +1,12 @@
 ---
-- name: Keep systemd away from the watchdog
-  when: quorumfence_own_segment.watchdog_fencing | default('off') not in ['off', false]
-  block:
-    - name: Make the directory for systemd's settings
-      ansible.builtin.file:
-        path: "{{ quorumfence_systemd_drop_in | dirname }}"
-        state: directory
-        mode: "0755"
-
-    - name: Switch systemd's use of the watchdog off
-      ansible.builtin.copy:
-        content: |
-          # Written by Ansible. Only Quorumfence's feeder may use the watchdog.
-          [Manager]
-          RuntimeWatchdogSec=off
-          RebootWatchdogSec=off
-          KExecWatchdogSec=off
-        dest: "{{ quorumfence_systemd_drop_in }}"
-        mode: "0644"
-      register: quorumfence_manager
-
-    - name: Let systemd read that  # noqa: no-handler
-      ansible.builtin.systemd_service:
-        daemon_reexec: true
-      when: quorumfence_manager.changed
-
-    - name: Forbid suspending, which stops a watchdog
-      ansible.builtin.systemd_service:
-        name: sleep.target
-        masked: true
+# A host without a watchdog does not stop the play. The doctor names it later.
+- name: Load the watchdog's driver, and keep systemd away from the device
+  ansible.builtin.command:
+    argv: [quorumfence, agent, watchdog, setup, --output, json]
+  register: quorumfence_watchdog
+  changed_when: quorumfence_watchdog.stdout != '' and (quorumfence_watchdog.stdout | from_json)['items'][0].changes | length > 0
+  failed_when: quorumfence_watchdog.stdout == ''
+  when: quorumfence_own_segment.watchdog_fencing | default('off') not in ['off', false] and not ansible_check_mode
 
 - name: Provide the IPMI device
   when: quorumfence_own_segment.bmc_heartbeat | default(false) | bool

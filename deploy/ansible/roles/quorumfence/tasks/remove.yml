@@ -26,6 +26,12 @@
       ansible.builtin.debug:
         msg: "{{ quorumfence_released.stdout_lines }}"
 
+- name: Give the watchdog back to systemd
+  ansible.builtin.command:
+    argv: [quorumfence, agent, watchdog, undo]
+    removes: /etc/systemd/system/quorumfence-feeder.service.d/watchdog.conf
+  when: quorumfence_files.results[0].stat.exists
+
 - name: Remove the package, which stops the controller and takes the start guard away
   ansible.builtin.package:
     name: quorumfence

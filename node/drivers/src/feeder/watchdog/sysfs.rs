@@ -48,6 +48,11 @@ impl Device {
             || self.driver.eq_ignore_ascii_case(choice)
     }
 
+    /// Returns whether it could be armed once nobody else uses it.
+    pub(super) fn can_reset(&self) -> bool {
+        Self { is_active: false, ..self.clone() }.check().is_ok()
+    }
+
     fn is_software(&self) -> bool {
         self.driver.starts_with(SOFTWARE)
     }
@@ -80,7 +85,7 @@ impl fmt::Display for Device {
 pub(super) fn find(root: &Path, choice: &str) -> Result<Device, String> {
     let mut devices = list(root)?;
     if devices.is_empty() {
-        return Err("it has no watchdog; load the driver of its chipset, such as iTCO_wdt or sp5100_tco".into());
+        return Err("it has no watchdog; run 'quorumfence agent watchdog setup' there".into());
     }
     // If none is free, the refusal is about the most promising one.
     devices.sort_by_key(|device| (device.check().is_err(), device.is_software() || device.only_alarms));

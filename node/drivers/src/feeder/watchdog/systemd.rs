@@ -41,7 +41,7 @@ fn check_systemd_use(properties: &str) -> Result<(), String> {
     // "infinity" is how systemd shows the setting "default", which uses the device with the timeout that it has.
     let Some((property, _)) = used.find(|(_, value)| *value != "0") else { return Ok(()) };
     let setting = SYSTEMD_USES.iter().find(|(_, known)| *known == property).map_or(property, |(setting, _)| setting);
-    Err(format!("systemd uses the watchdog too; set {setting}=off in system.conf, and run 'systemctl daemon-reexec'"))
+    Err(format!("systemd uses the watchdog too; run 'quorumfence agent watchdog setup' there to set {setting}=off"))
 }
 
 #[cfg(test)]
