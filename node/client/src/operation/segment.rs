@@ -224,7 +224,7 @@ crate::segment_options!(newer_defaults);
 fn risks(before: &Segment, after: &Segment) -> String {
     let mut new = after.policy.fencing.risks_beyond(&before.policy.fencing);
     if new.contains(&FencingOptions::WATCHDOG_RISK) {
-        new.push("A watchdog counts once its host has passed 'quorumfence fence drill HOST --watchdog'.");
+        new.push("A watchdog counts once its host has passed a drill; 'quorumfence fence drill --watchdog --all' drills them in turn.");
     }
     if after.policy.reactions.failures.has_risk() && !before.policy.reactions.failures.has_risk() {
         new.push(quorumfence_machine::ReactionOptions::RISK);

@@ -49,7 +49,9 @@ pub(crate) enum How {
     Elsewhere(&'static str),
 }
 
-const WAYS: [(&str, How); 52] = [
+const WAYS: [(&str, How); 54] = [
+    ("quorumfence agent watchdog setup", How::Elsewhere("node/tests/package/feeder.rs")),
+    ("quorumfence fence drill --watchdog --all", How::Elsewhere("node/tests/rig/storage/emulated_host.rs")),
     ("./deploy/demo.sh", How::Elsewhere("node/tests/rig/demo/real.rs")),
     ("./deploy/test.sh", How::Elsewhere("deploy/test.sh")),
     ("quorumfence bench commit", How::Elsewhere("node/tests/cli/measuring.rs")),

@@ -79,13 +79,21 @@ impl<'a> EmulatedHost<'a> {
             "all of them reset",
         );
         site.says("finding list -o json", "host host2 cannot fence itself: its watchdog has not passed a drill");
-        site.run("host maintenance on host2 --reason drill");
         // The namespace around the machine would answer pings for it, as a host does that has not been reset.
         site.host(2).drop_packets("1", true).unwrap();
-        let drill = || site.attempt("fence drill host2 --watchdog").1;
-        until(drill, |said| said.contains("passed the drill of its watchdog 'i6300ESB timer'"));
+        let drill = || site.attempt("fence drill --watchdog --all").1;
+        for words in ["one at a time: host2.", "host1: it has no watchdog", "host3: it has no watchdog"] {
+            site.says("fence drill --watchdog --all --dry-run", words);
+        }
+        let said = drill();
+        has(&said, "passed the drill of its watchdog 'i6300ESB timer'");
+        for words in ["host2 is drained", "host2 is out of maintenance", "host2 has got 0 guest(s) back"] {
+            has(&said, words);
+        }
+        // The other hosts have none.
+        has(&said, "host3: it has no watchdog");
         site.sh(2, "nft delete table ip test");
-        site.run("host maintenance off host2");
+        has(&drill(), "No host is left");
         self.wait_for_boot(2);
         assert_eq!(self.resets(), 1);
     }

@@ -1,5 +1,7 @@
 //! `quorumfence fence drill`
 
+mod all;
+
 use std::num::NonZeroU8;
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use tokio::time::sleep;
 
 use super::super::host::order::events_from;
 use super::super::host::{record, shown};
+use crate::cli::commands::instance::LiveArgs;
 use crate::cli::{ChangeArgs, Globals, ReasonArgs};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,11 +33,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
         powered on once that guest has written to a disk on another host. 'quorumfence host show' keeps the date and the \
         times.\n\n\
         Examples:\n  quorumfence host drain host2 --reason drill\n  quorumfence fence drill host2\n  \
-        quorumfence fence drill host2 --recover canary"
+        quorumfence fence drill host2 --recover canary\n  quorumfence fence drill --watchdog --all"
 )]
 pub struct Args {
     /// The host.
-    host: HostId,
+    #[arg(required_unless_present = "all")]
+    host: Option<HostId>,
     /// Drill only this level, from 1.
     #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u8).range(1..))]
     level: Option<u8>,
@@ -50,6 +54,9 @@ pub struct Args {
     /// Drill its watchdog: let its lease run out, and wait for its next boot. Self-fencing needs that once for each host.
     #[arg(long, conflicts_with_all = ["level", "assume_empty", "recover"])]
     watchdog: bool,
+    /// With --watchdog: drain, drill and restore each host that has not passed yet, one at a time. Repeat it to go on after a failure.
+    #[arg(long, requires = "watchdog", conflicts_with_all = ["host", "no_wait", "request_id", "reason"])]
+    all: bool,
     /// Return once the drill has begun.
     #[arg(long)]
     no_wait: bool,
@@ -60,10 +67,12 @@ pub struct Args {
     why: ReasonArgs,
     #[command(flatten)]
     change: ChangeArgs,
+    #[command(flatten, next_help_heading = "Migrations of --all")]
+    live: LiveArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let host = &args.host;
+    let Some(host) = &args.host else { return all::run(args.live.into(), &args.change, globals).await };
     let mut context = args.change.context(globals, args.why.as_str())?.patient();
     let drill = match &args.recover {
         Some(guest) => HostOperation::recovery_drill(
