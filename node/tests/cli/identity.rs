@@ -52,6 +52,21 @@ fn wait_for_boot(lab: &Lab, digit: u8) {
 }
 
 #[test]
+fn one_command_confirms_several_hosts_dead_and_names_the_one_that_is_refused() {
+    let (mut lab, _, agent) = one_host();
+    lab.kill(agent);
+    lab.eventually(&words("host confirm-dead host1 --reason burnt --dry-run"), |ran| ran.code == 0);
+    let ran = lab.run(&words("host confirm-dead nosuch host1 --reason burnt --yes"));
+    assert!(ran.out.contains("host host1 is confirmed dead"), "{ran:?}");
+    assert!(
+        ran.err.contains("failed for 1 of 2 hosts") && ran.err.contains("nosuch: host nosuch is not known"),
+        "{ran:?}"
+    );
+    assert_eq!(ran.code, 3);
+    shows(&lab, "host list", "fenced");
+}
+
+#[test]
 fn an_agent_on_a_new_mainboard_is_named_and_one_command_admits_it_without_a_restart() {
     let (mut lab, _, agent) = one_host();
     lab.kill(agent);
