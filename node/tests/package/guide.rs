@@ -318,3 +318,20 @@ fn a_first_setup_with_mistakes_ends_with_three_voters_and_three_agents() {
     site.run(3, "arm --reason \"site applied\"");
     site.until_green();
 }
+
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
+fn a_witness_joins_with_one_command() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let site = Site::boot([Path::new("/"); 3], &package(built.path()));
+    let [first, second, witness] = &site.fleet.machines;
+    let created = first.must(site.command("cluster init"));
+    let join = commands_in(&created).next().expect("it prints the next command");
+    second.must(join);
+    for _ in 0..2 {
+        witness.must(&join.replace("--with-agent", "--witness"));
+    }
+    assert_eq!(witness.must("quorumfence member list").matches(" voter ").count(), 3);
+    witness.must("systemctl is-enabled quorumfence-controller && ! systemctl is-enabled quorumfence-agent");
+    assert!(!witness.must("quorumfence host list").contains("host3"));
+}

@@ -150,7 +150,7 @@ async fn init_with_agent(
         Some(_) if !config_path.exists() => write_config(&config_path, config)?,
         Some(_) => args.machine.check_repetition(&config.advertise)?,
     }
-    with_agent::set_up(&host, [(FIRST, args.advertise.clone())].into(), globals).await?;
+    with_agent::set_up(&host, args.machine.with_agent, [(FIRST, args.advertise.clone())].into(), globals).await?;
 
     let directory = ControllerDirectory::open(&args.data_dir).map_err(|error| Failure::of(Exit::Failed, &error))?;
     let mut created = ClusterCreated::of(&directory, config_path, globals.context_path()?)?;

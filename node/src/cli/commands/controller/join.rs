@@ -50,6 +50,9 @@ pub struct Args {
     enable: EnableArgs,
     #[command(flatten)]
     machine: HostArgs,
+    /// Set up a machine that is no hypervisor: start its controller, let it vote, and let root run commands there.
+    #[arg(long, conflicts_with_all = ["data_dir", "config", "with_agent"])]
+    witness: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -83,8 +86,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         config::Controller { raft_profile: args.profile, laboratory: args.laboratory, console_listen, ..usual };
     config::check_peer_address("--advertise", &config.advertise)
         .map_err(|message| Failure::new(Exit::Usage, message))?;
-    if args.machine.with_agent {
-        return join_with_agent(&args, &config, &config_path, globals).await;
+    if args.machine.with_agent || args.witness {
+        return join_and_set_up(&args, &config, &config_path, globals).await;
     }
     if has_joined(&args.data_dir, &config_path) {
         let message = format!(
@@ -122,7 +125,7 @@ async fn join_and_save(
     Ok(joined)
 }
 
-async fn join_with_agent(
+async fn join_and_set_up(
     args: &Args,
     config: &config::Controller,
     config_path: &Path,
@@ -149,9 +152,11 @@ async fn join_with_agent(
         with_agent::check_address(config)?;
         join_and_save(args, config, config_path, globals).await.map_err(with_next_step)?
     };
-    with_agent::set_up(&host, find_controllers(&args.target, globals.timeout).await?, globals).await?;
+    let known = find_controllers(&args.target, globals.timeout).await?;
+    with_agent::set_up(&host, args.machine.with_agent, known, globals).await?;
+    let agent = if args.witness { "" } else { " the agent runs," };
     let text = format!(
-        "{host} has joined cluster {}: {} votes, the agent runs, and root can run commands here.\n\n\
+        "{host} has joined cluster {}: {} votes,{agent} and root can run commands here.\n\n\
          Once all hosts have joined, on any of them:\n     quorumfence site apply site.yaml\n",
         joined.name,
         ControllerId(joined.controller),

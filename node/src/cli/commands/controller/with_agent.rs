@@ -1,4 +1,5 @@
 //! `--with-agent` and `--console` of `cluster init` and `controller join`: one command sets a whole hypervisor up.
+//! `--witness` takes the same steps, except those of the agent.
 //!
 //! | step | is skipped if |
 //! | --- | --- |
@@ -82,7 +83,7 @@ impl HostArgs {
         globals: &Globals,
     ) -> Result<HostId, Failure> {
         for unit in [service::CONTROLLER, service::AGENT] {
-            service::require(unit, "--with-agent")?;
+            service::require(unit, if self.with_agent { "--with-agent" } else { "--witness" })?;
         }
         let context = globals.context_path()?;
         if context.exists() && Some(Context::load(&context).map_err(failed)?.cluster) != cluster {
@@ -179,16 +180,22 @@ pub(in crate::cli::commands) fn check_address(config: &config::Controller) -> Re
 /// Takes the steps after the controller's directory is complete. `known` are controllers that are members already.
 pub(in crate::cli::commands) async fn set_up(
     host: &HostId,
+    with_agent: bool,
     known: BTreeMap<ControllerId, String>,
     globals: &Globals,
 ) -> Result<(), Failure> {
-    take_steps(host, known, globals).await.map_err(|mut failure| {
+    take_steps(host, with_agent, known, globals).await.map_err(|mut failure| {
         failure.causes.push("the steps before this one are kept; correct the cause, and repeat this command".into());
         failure
     })
 }
 
-async fn take_steps(host: &HostId, known: BTreeMap<ControllerId, String>, globals: &Globals) -> Result<(), Failure> {
+async fn take_steps(
+    host: &HostId,
+    with_agent: bool,
+    known: BTreeMap<ControllerId, String>,
+    globals: &Globals,
+) -> Result<(), Failure> {
     let directory = ControllerDirectory::open(Path::new(paths::CONTROLLER_DIRECTORY)).map_err(failed)?;
     let description = directory.description().map_err(failed)?;
     EnableArgs::WANTED.start(service::CONTROLLER)?;
@@ -201,13 +208,15 @@ async fn take_steps(host: &HostId, known: BTreeMap<ControllerId, String>, global
         return Err(start_afresh(&format!("this machine's {controller} was removed from the cluster"), globals));
     };
     // The agent comes first, because the cluster may refuse the host's name, and the operator is named after it.
-    if !agent::has_joined(Path::new(paths::AGENT_DIRECTORY), Path::new(paths::AGENT_CONFIG)) {
-        // An agent whose directory was moved away goes on with its old identity.
-        service::stop(service::AGENT)?;
-        join_as_agent(host, &client, installer.controllers.values().cloned().collect(), globals).await?;
+    if with_agent {
+        if !agent::has_joined(Path::new(paths::AGENT_DIRECTORY), Path::new(paths::AGENT_CONFIG)) {
+            // An agent whose directory was moved away goes on with its old identity.
+            service::stop(service::AGENT)?;
+            join_as_agent(host, &client, installer.controllers.values().cloned().collect(), globals).await?;
+        }
+        EnableArgs::WANTED.start(service::AGENT)?;
+        wait_for_first_report(host, &mut client).await?;
     }
-    EnableArgs::WANTED.start(service::AGENT)?;
-    wait_for_first_report(host, &mut client).await?;
     if !has_context(controller, globals)? {
         join_as_operator(operator_of_machine(host, controller), &client, installer, globals).await?;
     }
