@@ -85,6 +85,10 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
         echo "The agent stops. Put this host in maintenance or run 'quorumfence host remove': otherwise it may be fenced."
     fi
     systemctl --no-reload disable --now quorumfence-controller.service quorumfence-agent.service
+    # It only names them: a guest that gets its autostart back while the cluster recovers it elsewhere would run twice.
+    if [ -e /var/lib/quorumfence-agent/agent.toml ]; then
+        quorumfence agent release --dry-run || echo "Protected guests may not start at boot; see 'virsh list --all --no-autostart'."
+    fi
     # A feeder with an armed watchdog goes on, so that the host does not reset.
     systemctl stop quorumfence-feeder.service || true
 fi

@@ -43,6 +43,25 @@ fn the_agent_manages_guests_and_the_guard_judges_their_starts() {
     machine.must("virsh destroy db && dpkg --remove quorumfence && virsh start db");
 }
 
+#[test]
+#[ignore = "needs root, systemd and the packaging tools"]
+fn the_removal_names_the_guests_that_are_left_without_autostart_and_gives_none_back() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let mut machine = Machine::boot(&package(built.path()));
+    machine.must("rm --force /usr/sbin/policy-rc.d && systemctl start libvirtd.service");
+    for name in ["web", "db"] {
+        define(&machine, name);
+    }
+    machine.must("virsh start web && virsh autostart web && dpkg --install /quorumfence.deb");
+    machine.enrol_itself("qemu:///system");
+    machine.must("quorumfence arm --reason tested");
+    machine.until_prints("virsh list --no-autostart --name", "web");
+
+    let told = machine.must("dpkg --purge quorumfence");
+    assert!(told.contains("web: it does not start at boot") && !told.contains("db:"), "{told}");
+    assert_eq!(machine.must("virsh list --all --autostart --name").trim(), "");
+}
+
 /// A noexec mount stands in for a denial by SELinux, which the test's kernel does not have.
 #[test]
 #[ignore = "needs root, systemd and the packaging tools"]

@@ -28,6 +28,9 @@ pub struct Args {
     /// The agent's configuration.
     #[arg(long, value_name = "FILE", default_value = paths::AGENT_CONFIG)]
     config: PathBuf,
+    /// Change nothing, and name the guests that libvirt does not start at boot. Removing the package runs this.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Serialize)]
@@ -72,6 +75,15 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             _ if domain.state.is_here() => None,
             _ => Some("its host is not known; if it runs nowhere else, use 'virsh autostart'".into()),
         };
+        if args.dry_run {
+            if !domain.autostart {
+                let advice = advice.unwrap_or_else(|| {
+                    "it does not start at boot; once no cluster may recover it on another host, use 'virsh autostart'".into()
+                });
+                guests.push(Guest { name: domain.name, autostart_returned: false, advice: Some(advice) });
+            }
+            continue;
+        }
         if advice.is_none()
             && libvirt.operate(domain.instance, Operation::ReturnAutostart, DEADLINE).await != Outcome::Observed(())
         {
