@@ -16,8 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::summary::{Paragraph, down_line, paragraphs, recovered_lines};
 use super::{Finding, GuestState, Inputs, Operation as Op, Subject, Urgency, hosts};
+use crate::desired::OutageCause;
 use crate::health::protection::Code;
-use crate::health::protection::cloud::ServerException;
+use crate::health::protection::cloud::{ComputeStatus, ServerException};
 use crate::id::{HostId, InstanceId};
 use crate::openstack::evacuation::Stay;
 use crate::outcome::InstanceState;
@@ -214,8 +215,12 @@ impl<'a> Builder<'a> {
         let guest = self.state.instance(&id);
         let incident = self.state.incident_of_guest(id);
         let finding = self.of_guests.get(&id).copied();
+        // A guest that waits for its start after a reboot is down, although that needs no person yet.
+        let has_been_down =
+            self.state.outage_of(id).is_some_and(|outage| guest.is_none() || outage.cause == OutageCause::HostBoot);
         // A live migration or an ordinary start is under way (rule 59).
-        let is_in_transit = finding.is_some_and(|finding| finding.deadline().is_some());
+        let is_in_transit = !has_been_down && finding.is_some_and(|finding| finding.deadline().is_some());
+        let exception = self.inputs.observations.cloud.exceptions.get(&id);
         let has_ended_with_host = guest.is_some_and(|guest| self.state.presence(guest) == Presence::Down);
         let is_down = incident.is_some() || has_ended_with_host || (finding.is_some() && !is_in_transit);
 
@@ -233,10 +238,15 @@ impl<'a> Builder<'a> {
         } else if !is_proven && let Some(outage) = self.of_hosts.get_mut(host) {
             let mark = if guest.is_some_and(|guest| !guest.ha_enabled) { " (unprotected)" } else { "" };
             outage.guests.insert(id, format!("{name}{mark}"));
+        } else if !is_down && matches!(exception, Some(ServerException::NotRunning { .. })) {
+            self.present.stopped += 1;
         } else if !is_down {
             self.present.running += 1;
         } else {
-            let (reason, waits_for) = self.why_down(Subject::guest(id, name), id, row);
+            let (mut reason, waits_for) = self.why_down(Subject::guest(id, name), id, row);
+            if guest.is_none() && self.awaits_compute_service(row, id) {
+                reason = reason.preface(&format!("Nova has nova-compute on {host} as down, and starts nothing there."));
+            }
             self.present.outages.push(Outage {
                 impact: if reason.code == Code::RunsTwice { Impact::RunsTwice } else { Impact::Down },
                 host: host.clone(),
@@ -248,6 +258,14 @@ impl<'a> Builder<'a> {
                 consequences: Vec::new(),
             });
         }
+    }
+
+    /// Returns whether a server is to start on a living host whose compute service is down.
+    fn awaits_compute_service(&self, host: &Host, server: InstanceId) -> bool {
+        let Some(services) = &self.inputs.observations.cloud.answers.services else { return false };
+        let is_down =
+            services.computes.get(&host.compute_id()).is_some_and(|service| service.status == ComputeStatus::Down);
+        is_down && self.state.outage_of(server).is_some()
     }
 
     /// Explains a guest whose host is up or proven off.

@@ -46,6 +46,24 @@ fn have_nova_asked(rig: &mut Rig) {
     assert_eq!(work(rig).len(), 1);
 }
 
+#[test]
+fn a_server_that_waits_for_its_start_after_a_reboot_does_not_count_as_running() {
+    use crate::health::protection::cloud::{ComputeService, ComputeStatus, NovaServices};
+    use crate::health::{Inputs, health};
+
+    let mut rig = rebooted();
+    have_nova_asked(&mut rig);
+    for status in [ComputeStatus::Enabled, ComputeStatus::Down] {
+        let mut inputs = Inputs::default();
+        let computes = [(host(1), ComputeService { status, zone: "nova".into() })].into();
+        inputs.observations.cloud.answers.services = Some(NovaServices { missing: Vec::new(), computes }.into());
+        let health = health(&rig.state, &inputs, &Default::default(), &Default::default());
+        assert!(health.headline().contains("is DOWN: vm1"), "{}", health.headline());
+        let advice = health.present.outages[0].reason.advice.to_string();
+        assert_eq!(advice.contains("nova-compute on host1 as down"), status == ComputeStatus::Down, "{advice}");
+    }
+}
+
 /// Has the agent of host 1 report that the server has crashed.
 fn crash(rig: &mut Rig) {
     let mut found = Rig::list(1, &[]);
