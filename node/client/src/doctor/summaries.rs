@@ -14,7 +14,6 @@ pub(super) fn all(cluster: &ClusterView) -> [(&'static str, Option<String>); 13]
     let voters = cluster.members.iter().filter(|member| member.votes).count();
     let enrolled = state.hosts().filter(|host| host.enrolment.is_some()).count();
     let up = state.hosts().filter(|host| host.up_boot().is_some()).count();
-    let protected = state.instances().filter(|guest| guest.ha_enabled).count();
     let protection = match &cluster.protection {
         None => "unknown",
         Some(headline) if cluster.is_armed => headline,
@@ -27,7 +26,7 @@ pub(super) fn all(cluster: &ClusterView) -> [(&'static str, Option<String>); 13]
         ("fencing", Some(fencing(cluster))),
         ("devices", Some(devices(cluster))),
         ("times", Some(times(state))),
-        ("guests", Some(format!("{protected} of {} guests have protection switched on", state.instances().count()))),
+        ("guests", Some(guests(state))),
         ("capacity", Some(capacity(cluster))),
         ("probes", Some(probes(state))),
         ("witness", if enrolled == 2 { witness(cluster) } else { None }),
@@ -35,6 +34,17 @@ pub(super) fn all(cluster: &ClusterView) -> [(&'static str, Option<String>); 13]
         ("storage", storage(state)),
         ("protection", Some(protection.into())),
     ]
+}
+
+fn guests(state: &State) -> String {
+    let all = state.instances().count();
+    if all == 0 && state.segments().any(|segment| segment.platform.is_nova()) {
+        return "the guests are Nova's servers".into();
+    }
+    format!(
+        "{} of {all} guests have protection switched on",
+        state.instances().filter(|guest| guest.ha_enabled).count()
+    )
 }
 
 fn watched_hosts(state: &State) -> impl Iterator<Item = &Host> {
