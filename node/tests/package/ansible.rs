@@ -207,4 +207,8 @@ fn the_kolla_example_registers_in_keystone_once() {
         controller.must("quorumfence openstack register --dry-run --clouds /admin.yaml --url http://192.0.2.3:15868");
     assert!(catalog.contains("the same") && !catalog.contains("192.0.2.9"), "{catalog}");
     controller.must("curl --fail --silent http://192.0.2.3:15868/");
+
+    let no_frontend = ["-e", "quorumfence_masakari_url=http://192.0.2.3:15869"];
+    let run = control.try_play(&fleet.machines, "deploy", &[&arguments[..], &no_frontend].concat()).succeeded();
+    run.says("the Masakari API does not answer at http://192.0.2.3:15869");
 }

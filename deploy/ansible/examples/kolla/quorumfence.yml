@@ -1,5 +1,5 @@
 ---
-# Give this file with --extra-vars, after Kolla's globals.yml, in which enable_masakari must be off.
+# Give this file with --extra-vars, after Kolla's globals.yml. If Masakari runs, follow the manual's page on moving from it.
 enable_instance_ha: true
 quorumfence_arm: true
 

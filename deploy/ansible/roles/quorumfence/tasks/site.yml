@@ -52,19 +52,6 @@
   changed_when: false
   when: quorumfence_masakari_url != '' and inventory_hostname in groups['quorumfence_controllers'] and not ansible_check_mode
 
-- name: Print the mounts that libvirt's container needs  # noqa: run-once[task]
-  vars:
-    quorumfence_unguarded: >-
-      {{ groups['quorumfence_hypervisors'] | map('extract', hostvars) | selectattr('quorumfence_missing_mounts', 'defined')
-      | selectattr('quorumfence_missing_mounts', 'truthy') | map(attribute='inventory_hostname') }}
-  ansible.builtin.debug:
-    msg:
-      - libvirt does not run the start guard on {{ quorumfence_unguarded | join(', ') }}. Its container needs three mounts.
-      - With Kolla, add this line to globals.yml, run 'kolla-ansible reconfigure --tags nova', and run this playbook again.
-      - "nova_libvirt_extra_volumes: ['{{ hostvars[quorumfence_unguarded[0]].quorumfence_missing_mounts | join(\"', '\") }}']"
-  when: quorumfence_unguarded | length > 0
-  run_once: true
-
 - name: Read the status
   ansible.builtin.include_tasks: status.yml
 
@@ -91,8 +78,19 @@
       ignore_errors: true
 
     - name: Show the doctor's findings
+      vars:
+        quorumfence_unguarded: >-
+          {{ groups['quorumfence_hypervisors'] | default([]) | map('extract', hostvars)
+          | selectattr('quorumfence_missing_mounts', 'defined') | selectattr('quorumfence_missing_mounts', 'truthy')
+          | map(attribute='inventory_hostname') }}
+        quorumfence_mount_advice:
+          - libvirt does not run the start guard on {{ quorumfence_unguarded | join(', ') }}. Its container needs three mounts.
+          - With Kolla, add this line to globals.yml, run 'kolla-ansible reconfigure --tags nova', and run this playbook again.
+          - "nova_libvirt_extra_volumes: ['{{ hostvars[quorumfence_unguarded[0]].quorumfence_missing_mounts | join(\"', '\") }}']"
       ansible.builtin.debug:
-        msg: "{{ quorumfence_doctor.stdout_lines + quorumfence_doctor.stderr_lines }}"
+        msg: >-
+          {{ quorumfence_doctor.stdout_lines + quorumfence_doctor.stderr_lines
+          + (quorumfence_mount_advice if quorumfence_unguarded | length > 0 else []) }}
       failed_when: quorumfence_doctor.rc != 0 and quorumfence_must_be_well
 
     - name: Check what a silent voter does not explain
@@ -142,3 +140,25 @@
       ansible.builtin.debug:
         msg: The cluster is disarmed ({{ quorumfence_status.armedReason }}), and fences nothing until 'quorumfence arm'.
       when: not quorumfence_status.armed and not quorumfence_arms
+
+- name: Check that the Masakari API answers at its URL  # noqa: run-once[task]
+  when: quorumfence_masakari_url != '' and not ansible_check_mode
+  delegate_to: "{{ quorumfence_admin }}"
+  run_once: true
+  block:
+    # It sends no secret, and any answer will do.
+    - name: Ask for the API's versions
+      ansible.builtin.uri:
+        url: "{{ quorumfence_masakari_internal_url | ansible.builtin.urlsplit('scheme') }}://\
+          {{ quorumfence_masakari_internal_url | ansible.builtin.urlsplit('netloc') }}/"
+        validate_certs: false
+        use_proxy: false
+      failed_when: false
+      register: quorumfence_masakari_answer
+
+    - name: Warn that it does not answer
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: the Masakari API does not answer at {{ quorumfence_masakari_internal_url }}, so Horizon's panel and
+          'openstack segment list' fail. Servers are recovered all the same. With Kolla, give HAProxy a frontend for it.
+      when: quorumfence_masakari_answer.status | default(-1) not in range(200, 500)
