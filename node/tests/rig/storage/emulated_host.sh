@@ -12,6 +12,8 @@ host=$2
 program=$3
 machine=$host/machine
 export KERNEL_ROOT="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/full-kernel"
+# Controllers ping this address of the host. The machine stands in for that host, so its agent must report it.
+address=$(ip -4 -o address show scope global | sed -n '1s|.* inet \([^/]*\)/.*|\1|p')
 
 cat >"$machine/init.sh" <<END
 modprobe --dirname $KERNEL_ROOT --all virtio_net ipmi_si ipmi_devintf
@@ -23,6 +25,7 @@ mount --bind $host/etc /etc/libvirt
 mount --bind $host/log /var/log/libvirt
 mount -t cgroup2 cgroup /sys/fs/cgroup
 ip address add 10.0.2.15/24 dev eth0
+ip address add $address/32 dev eth0
 ip link set eth0 up
 ip route add default via 10.0.2.2
 virtlogd --daemon
