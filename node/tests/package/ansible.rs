@@ -105,7 +105,7 @@ fn one_switch_deploys_a_cluster_that_recovers_a_guest_and_one_play_removes_it() 
     }
 }
 
-/// The kernel here loads no module, so `modprobe` only records its argument.
+/// The kernel here loads no module, so `modprobe` knows no alias, and only records what it should load.
 #[test]
 #[ignore = "needs root, systemd and the packaging tools"]
 fn machines_are_prepared_for_the_means_against_dark_and_hung_hosts() {
@@ -115,7 +115,7 @@ fn machines_are_prepared_for_the_means_against_dark_and_hung_hosts() {
     let fleet = Fleet::boot(&package);
     serve_ssh(&control, &fleet.machines);
     let host = fleet.host(1);
-    host.must("cd /usr/sbin && rm modprobe && printf '#!/bin/sh\\necho $1 >/loaded\\n' >modprobe && chmod +x modprobe");
+    host.must("cd /usr/sbin && rm modprobe && printf '#!/bin/sh\\n[ $1 = --resolve-alias ] || echo $1 >>/loaded\\n' >modprobe && chmod +x modprobe");
     control.describe(&package, "host1");
     control.write("keyring", "[client.quorumfence]\n");
     control.write("ceph.conf", "[global]\nmon_host = 192.0.2.3\n");
