@@ -119,7 +119,7 @@ fn configure_systemd() -> Result<Vec<String>, Failure> {
         systemctl(&["mask", "sleep.target"])?;
         changes.push("Masked sleep.target, because a suspended host stops its watchdog.".into());
     }
-    // An earlier run may have been interrupted before this step, so it does not depend on a change.
+    // Files that are already in place may not have been read yet, so systemd always reads them.
     systemctl(&["daemon-reexec"])?;
     Ok(changes)
 }

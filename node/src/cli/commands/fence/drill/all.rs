@@ -145,7 +145,8 @@ impl Turn<'_> {
 
     /// Moves no guest unless all that run there can move.
     async fn drain(&mut self, record: &Host) -> Result<(), Failure> {
-        let (host, format) = (self.host, self.globals.output);
+        let host = self.host;
+        let format = self.globals.output;
         let parameters = Drain::new(host.clone(), Vec::new(), self.live.clone(), REASON.into());
         let rows = parameters.plan(&mut self.client).await?;
         let runs = |row: &Row| record.agent.as_ref().is_some_and(|agent| agent.running.contains(&row.instance));
@@ -177,7 +178,7 @@ impl Turn<'_> {
         loop {
             let members = read::members(&mut self.client, false).await?;
             let is_silent =
-                |member: &pb::Member| member.role() == pb::MemberRole::Voter && member.answers == Some(false);
+                |member: &pb::Member| member.role() == pb::MemberRole::Voter && member.answers != Some(true);
             let obstacle = if self.record().await?.up_boot().is_none() {
                 format!("host {0} is not up; see 'quorumfence explain host {0}'", self.host)
             } else if members.iter().any(is_silent) {
@@ -194,7 +195,8 @@ impl Turn<'_> {
 
     /// Nova's servers stay where Nova has put them.
     async fn restore(&mut self) -> Result<(), Failure> {
-        let (host, format) = (self.host, self.globals.output);
+        let host = self.host;
+        let format = self.globals.output;
         let ended = HostOperation::EndMaintenance.run(&mut self.context(), host).await?;
         print_step(format, required_field(ended.log_index())?, format!("host {host} is out of maintenance"))?;
         if self.is_nova {
