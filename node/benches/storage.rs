@@ -82,8 +82,8 @@ fn main() {
         let has_heartbeats = !["iscsi", "folder"].contains(&storage);
         let is_measured = |failure: &&str| match *failure {
             "hang-with-heartbeats" => has_heartbeats,
-            "hang-with-bmc-heartbeat" | "frozen" | "dark-with-short-lease" => storage == "iscsi",
-            "lost-uplink" => storage == "rbd",
+            "hang-with-bmc-heartbeat" | "dark-with-short-lease" => storage == "iscsi",
+            "frozen" | "lost-uplink" => storage == "rbd",
             // The guest on RBD is stopped, and the host of the one on a file is fenced.
             "lost-storage" => ["rbd", "cephfs"].contains(&storage),
             // By Ceph fencing, and by a watchdog.
@@ -105,7 +105,7 @@ fn chosen(all: &[&'static str], names: &[&str]) -> Vec<&'static str> {
 
 fn measure(storage: &str, failure: &str) -> f64 {
     match failure {
-        "hang-with-bmc-heartbeat" | "frozen" => return recover_emulated_host(failure),
+        "hang-with-bmc-heartbeat" | "frozen" => return recover_emulated_host(storage, failure),
         "lost-uplink" => return recover_from_lost_uplink(),
         _ => {}
     }
@@ -205,9 +205,9 @@ fn recover_from_lost_uplink() -> f64 {
 }
 
 /// The host is an emulated machine that panics or freezes, and its BMC a mock.
-fn recover_emulated_host(failure: &str) -> f64 {
+fn recover_emulated_host(storage: &str, failure: &str) -> f64 {
     let site = armed_site();
-    let (_target, disk) = site.iscsi();
+    let (_server, disk, _) = provide(&site, storage);
     let _bmc = CountingBmc::start(&site);
     let machine = EmulatedHost::boot(&site);
     machine.start("db", &writer("db", &disk));

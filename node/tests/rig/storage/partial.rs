@@ -140,7 +140,9 @@ fn a_host_that_has_lost_cephfs_is_fenced_after_its_working_guest_has_migrated() 
 #[ignore = "needs root, libvirt, QEMU and storage servers"]
 fn a_frozen_host_is_fenced_and_one_whose_agent_is_killed_or_cut_off_is_not() {
     let site = Site::armed();
-    let (_target, disk) = site.iscsi();
+    // Other hosts can see whether an RBD image is in use.
+    let ceph = site.ceph();
+    let disk = site.rbd_disk(&ceph, "db");
     let _bmc = CountingBmc::start(&site);
     let machine = EmulatedHost::boot(&site);
     let fences = site.events("decided");
