@@ -48,7 +48,7 @@ fn the_measurement_goes_on_after_a_pause_of_all_controllers() {
 fn the_storm_brake_holds_when_many_hosts_fall_silent_with_their_bmcs() {
     let rows = Lab::empty().items(&["bench", "hosts", "--hosts", "40", "--lasts", "2s", "--lose", "30%", "--armed"]);
     let armed = &rows[0]["armed"];
-    assert_eq!((&armed["fencesDecided"], &armed["stormBrakeClosed"]), (&5.into(), &true.into()), "{armed}");
+    assert_eq!((&armed["fencesDecided"], &armed["stormBrakeClosed"]), (&0.into(), &true.into()), "{armed}");
 }
 
 #[test]

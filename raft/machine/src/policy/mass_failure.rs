@@ -8,6 +8,7 @@
 //! | is dark, with most of its failure domain | The domain counts as one failure. |
 //! | may have working guests, and was silent when an operator reset the limit | It waits while others are coming back. |
 //! | may have working guests, and so may more hosts than the storm limit allows | The storm limit trips. |
+//! | may have working guests, and too many others have just missed a heartbeat | It waits for the votes on them. |
 //! | anything else | It counts by itself. |
 //!
 //! A host is *dark* if a witness has seen its storage heartbeat stop, and no BMC reads it On.
@@ -18,6 +19,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use super::bmc_heartbeat::TimerVerdict;
+use super::liveness::late_after;
 use super::verdict::fresh_heartbeat;
 use crate::lifecycle::Hold;
 use crate::mass_failure::MassFailure;
@@ -50,6 +52,8 @@ pub(super) struct SilentHosts<'a> {
     census: OnceCell<Census>,
     /// When a host last came back.
     last_return: OnceCell<Option<ClusterTime>>,
+    /// The number of hosts that may be about to count as silent.
+    overdue: OnceCell<usize>,
 }
 
 #[derive(Default)]
@@ -70,6 +74,7 @@ impl<'a> SilentHosts<'a> {
             clock,
             census: OnceCell::new(),
             last_return: OnceCell::new(),
+            overdue: OnceCell::new(),
         }
     }
 
@@ -108,7 +113,7 @@ impl<'a> SilentHosts<'a> {
             // The failure is spreading. If the later hosts are back within a wait of their own, this one is fenced.
             (all.len(), wait.times(2))
         } else {
-            return None;
+            return self.may_be_first_of_many(at_once, since).then_some(Course::Hold(Reason::Host(Hold::Waiting)));
         };
         // Other voters may have heard from witnesses that this leader has not heard from yet.
         let may_lack_evidence = self.now - self.view.since <= STORAGE_SILENCE + RECONNECT_TIME;
@@ -116,6 +121,29 @@ impl<'a> SilentHosts<'a> {
             return Some(Course::Hold(Reason::Host(Hold::Waiting)));
         }
         Some(Course::Record(MassFailure::Silence { hosts: saturating_u32(hosts) }))
+    }
+
+    /// Returns whether the hosts that fell silent at once may turn out to be too many. A wait of a few seconds can end
+    /// before a majority has missed the others.
+    fn may_be_first_of_many(&self, at_once: usize, since: ClusterTime) -> bool {
+        if self.clock.since(since) >= AT_ONCE {
+            return false;
+        }
+        let overdue = *self.overdue.get_or_init(|| self.state.hosts().filter(|host| self.is_overdue(host)).count());
+        overdue > 0 && at_once + overdue > limits::power_offs_left(self.state, self.clock)
+    }
+
+    /// Returns whether this leader has just begun to miss a host, and the votes do not call it silent or off yet.
+    fn is_overdue(&self, host: &Host) -> bool {
+        let Some(beat) = self.view.observation_of(&host.id).heartbeat else { return false };
+        let age = self.now - beat.at - beat.slack(self.settings.heartbeat_interval);
+        let is_late = age > late_after(self.settings.heartbeat_interval);
+        // After that time the votes are in, unless this leader alone cannot hear the host.
+        if !is_late || age > self.settings.suspect_after + RECONNECT_TIME || beat.stop.is_some() {
+            return false;
+        }
+        let is_counted = self.silent_since(host).is_some();
+        host.up_boot().is_some() && !is_counted && !VoteCount::of(self.state, host, self.clock).reads_off()
     }
 
     /// Returns whether other hosts are still coming back. An operator may reset the limit before the last one is there.
