@@ -189,8 +189,6 @@ impl Version {
     pub(crate) const DECIDES_TOGETHER: Self = Self(7);
     /// From this one on a new leader abandons a watchdog's drill, and a reset that seems early blames no other cause.
     pub(crate) const DOUBTS_DRILL_TIMES: Self = Self(7);
-    /// From this one on a guest that migrates to a returning host is spared even if the log has missed the migration.
-    pub(crate) const SPARES_ARRIVALS: Self = Self(7);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

@@ -46,9 +46,7 @@ use std::sync::Arc;
 
 pub(crate) use self::boot::{boot_holds_guests, is_readmitted_in_place};
 pub(super) use self::boot::{request_starts_after_boot, resolve_requests_of_fenced_host, restart_arrived_guest};
-pub(super) use self::copies::{
-    is_adopted, is_second_copy, may_become_second_copy, note_arrivals, second_copies, stopped_copies,
-};
+pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy, second_copies, stopped_copies};
 pub(super) use self::crash::{RESTART_WINDOW, evict_stalled, may_restart_on, record_failure};
 pub use self::forgotten::{FORGOTTEN_MAX, ForgottenGuest};
 pub(crate) use self::outage::waits_for_owner;

@@ -133,7 +133,6 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     } else if boot_before != Some(report.boot) {
         events.push(Event::HostBooted { host: name.clone(), boot: report.boot });
     }
-    guest::note_arrivals(state, name, report, before.as_ref());
     guest::targets::forget_outdated_refusals(state, name, before.as_ref());
     guest::leftovers::compare(state, name, report);
     events.extend(instance::apply_inventory(state, at, name, report, before.as_ref()));

@@ -150,6 +150,18 @@ impl Instance {
         self.holder().is_some_and(|(holder, _, _)| holder == host)
     }
 
+    /// Returns whether a copy on `host` is a stray, because the guest belongs to another host or waits for a target.
+    pub(crate) fn is_stray_on(&self, host: &Host) -> bool {
+        // A live migration from a healthy owner creates no stray: the owner releases the guest, or the copy vanishes.
+        if self.recovery.is_none()
+            && let Some(facts) = &host.agent
+            && facts.brought.contains(&self.id)
+        {
+            return false;
+        }
+        !self.is_held_by(&host.id)
+    }
+
     /// Returns whether its owner's report has to list the guest, unless the guest has ended or left.
     pub(crate) fn is_expected_in(&self, report: &AgentReport, running_before: &BTreeSet<InstanceId>) -> bool {
         self.recovery.is_none() && self.state.dies_with_its_owner() && self.could_be_missing(running_before, report)

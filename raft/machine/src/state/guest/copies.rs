@@ -5,24 +5,21 @@
 //! | the guest | its stray copy |
 //! | --- | --- |
 //! | is not protected | is left alone |
-//! | came by a live migration from the host that may run it | is left alone, and the log follows it after admission |
 //! | runs or is being started elsewhere | is a *second copy*, and is stopped |
 //! | is cut off from its disks on this host | is stopped like a second copy |
 //! | runs nowhere else | is *adopted*: the guest stays on this host |
 //!
 //! Invariant: from cluster version 4 on, the only working copy of a guest is never ordered to stop (S10).
 
-use crate::command::AgentReport;
 use crate::event::Event;
 use crate::guest::GuestEvent;
 use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::InstanceState;
-use crate::state::{AgentFacts, Host, Instance, State, may_run_on, recovery};
-use crate::version::Version;
+use crate::state::{Host, Instance, State, may_run_on, recovery};
 
 /// Returns whether the copy of a guest on a returning host must be stopped.
 pub(in crate::state) fn is_second_copy(state: &State, guest: &Instance, host: &Host) -> bool {
-    if guest.is_held_by(&host.id) || has_migrated_to(state, guest, host) {
+    if !guest.is_stray_on(host) {
         return false;
     }
     if !state.guards_guests() {
@@ -41,43 +38,6 @@ pub(in crate::state) fn is_second_copy(state: &State, guest: &Instance, host: &H
     }
     // A copy that Ceph has cut off never writes again, so it only keeps the guest from its recovery.
     state.is_cut_off(guest, host)
-}
-
-/// Returns whether a live migration from the guest's holder has brought a copy. That makes no second one: the holder
-/// releases the guest, or the copy vanishes.
-fn has_migrated_to(state: &State, guest: &Instance, host: &Host) -> bool {
-    // A recovery may have started the guest, and an operator may have migrated it, before the log has the result.
-    let may_have_started = guest.assignment().is_some() && state.version() >= Version::SPARES_ARRIVALS;
-    let has_holder = guest.recovery.is_none() || may_have_started;
-    has_holder && host.agent.as_ref().is_some_and(|facts| facts.brought.contains(&guest.id))
-}
-
-/// Marks the guests as brought that appear in the new boot of a returning host without having been booted there. A
-/// migration can begin and end between two committed inventories. `before` holds the host's former facts.
-pub(in crate::state) fn note_arrivals(
-    state: &mut State,
-    name: &HostId,
-    report: &AgentReport,
-    before: Option<&AgentFacts>,
-) {
-    let Some(host) = state.host(name) else { return };
-    let boot = report.boot;
-    if state.version() < Version::SPARES_ARRIVALS
-        || host.may_own_guests_in(boot)
-        || state.is_lost_in(host, boot)
-        || state.is_fenced_boot(name, boot)
-    {
-        return;
-    }
-    let was_listed = |id: &InstanceId| before.is_some_and(|facts| facts.boot == boot && facts.running.contains(id));
-    let arrivals = report.instances.iter().filter(|listed| {
-        // libvirt does not say where a paused guest has come from.
-        let has_migrated = listed.details.as_ref().is_some_and(|details| !details.booted && !details.notes.is_paused);
-        listed.state == InstanceState::Running && has_migrated && !was_listed(&listed.id)
-    });
-    if let Some(facts) = state.hosts.get_mut(name).and_then(|host| host.agent.as_mut()) {
-        facts.brought.extend(arrivals.map(|listed| listed.id));
-    }
 }
 
 /// Of several copies, the one with the lowest rank survives: one on a host that is not in a fence, then the owner's,

@@ -174,44 +174,6 @@ fn a_copy_that_was_booted_is_stopped_although_it_looked_like_a_migration_at_firs
     assert_eq!(rig.state.guest_problems()[0].kind, ProblemKind::RunsTwice);
 }
 
-/// Returns a site that has fenced host 1 and ordered host 2 to start its guest.
-fn recovering_under(version: Version) -> Rig {
-    let mut rig = site_under(version);
-    let token = rig.fence(1);
-    let to = Destination::Host { host: host(2), boot: boot(2) };
-    rig.ok(Change::RecoveryPlan { token, moves: vec![Move { instance: instance(1), to }] });
-    rig
-}
-
-#[test]
-fn a_guest_that_migrates_to_a_returning_host_is_spared_however_late_the_log_is() {
-    let migrated = || list(11, &[1], InstanceState::Running, &GuestDetails::default());
-    for (version, stops) in [(Version(6), 1), (Version::NEWEST, 0)] {
-        for has_result in [false, true] {
-            let mut rig = recovering_under(version);
-            if has_result {
-                send(&mut rig, 2, running(2, &[1, 2]));
-            }
-            send(&mut rig, 1, migrated());
-            assert_eq!(rig.state.strays(&instance(1)).len(), stops, "{version:?}, {has_result}");
-        }
-    }
-}
-
-#[test]
-fn a_copy_that_is_paused_or_was_booted_earlier_does_not_pass_for_a_migration() {
-    let mut paused = GuestDetails::default();
-    paused.notes.is_paused = true;
-    for first in [running(11, &[1]), list(11, &[1], InstanceState::Running, &paused)] {
-        let mut rig = recovering_under(Version::NEWEST);
-        send(&mut rig, 1, first);
-        assert_eq!(rig.state.strays(&instance(1)).len(), 1);
-        let report = list(11, &[1], InstanceState::Running, &GuestDetails::default());
-        rig.ok(Change::AgentReport { host: host(1), report });
-        assert_eq!(rig.state.strays(&instance(1)).len(), 1, "it is resumed");
-    }
-}
-
 #[test]
 fn owners_copy_survives_when_two_returning_hosts_run_a_guest() {
     let mut rig = site();
