@@ -36,6 +36,10 @@ use crate::environment::{Environment, Probes};
 /// A real reset is a claim for some seconds, so only a refusal that lasts this long is shown.
 const SHOWN_AFTER: Millis = Millis(8000);
 
+/// A boot that has been heard beside the host's for this long is a copy. The host's last heartbeat may be 3 s old when
+/// the refusal is shown, and what an operator has been told is a copy must stay one.
+const COPY_AFTER: Millis = Millis(SHOWN_AFTER.0 - 3000);
+
 /// A refusal is over when its agent has not been back for this long.
 const REFUSAL_LIFE: Millis = Millis(15_000);
 
@@ -188,7 +192,7 @@ impl Identities {
             self.claims.retain(|_, since| now - *since <= REFUSAL_LIFE);
         }
         let since = *self.claims.entry(claim.clone()).or_insert(now);
-        let is_copy = other_heard_at.is_some_and(|heard_at| heard_at - since >= SHOWN_AFTER);
+        let is_copy = other_heard_at.is_some_and(|heard_at| heard_at - since >= COPY_AFTER);
         if is_copy {
             if self.copies.len() >= REFUSALS_MAX {
                 self.copies.pop_first();

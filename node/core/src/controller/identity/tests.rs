@@ -79,6 +79,15 @@ fn a_boot_that_ran_beside_the_host_does_not_take_its_place_when_the_host_dies() 
 }
 
 #[test]
+fn a_copy_stays_one_if_the_host_falls_silent_just_before_the_alarm() {
+    let mut site = Site::new();
+    assert!(!site.counts(2, &at(OLD), 100_100));
+    site.view.heard(&host("a"), boot(1), Millis(105_600), Millis(1000));
+    assert!(!site.counts(2, &at(OLD), 100_100 + SHOWN_AFTER.0));
+    assert!(!site.counts(2, &at(OLD), 500_000));
+}
+
+#[test]
 fn an_address_from_before_a_restart_must_be_found_silent_too() {
     let mut site = Site { view: View::default(), ..Site::new() };
     let moved = at([198, 51, 100, 1]);
