@@ -118,6 +118,14 @@ impl Hypervisor for LaboratoryHypervisor {
         }
     }
 
+    async fn stop_unless_migrated(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
+        let answers = self.mode().is_some_and(|mode| mode != HypervisorMode::Hangs);
+        if answers && self.laboratory.world().comes_by_migration(&self.host, instance) {
+            return Outcome::Observed(InstanceState::Running);
+        }
+        self.stop(instance, deadline).await
+    }
+
     async fn changed(&self) {
         let changes = self.laboratory.world().changes(&self.host);
         let last_reported = self.last_reported.load(Ordering::SeqCst);

@@ -40,6 +40,13 @@ impl Hypervisor for HostHypervisor {
         }
     }
 
+    async fn stop_unless_migrated(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.stop_unless_migrated(instance, deadline).await,
+            Self::Laboratory(laboratory) => laboratory.stop_unless_migrated(instance, deadline).await,
+        }
+    }
+
     async fn changed(&self) {
         match self {
             Self::Libvirt(libvirt) => libvirt.changed().await,

@@ -48,3 +48,31 @@ fn a_guest_that_arrives_without_a_definition_keeps_its_tpm_through_a_crash() {
     is_restarted(&site, 2, "win", kill(&site, 2));
     assert_eq!(site.sh(2, &format!("cat {mark}")), "kept\n");
 }
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_migrates_to_a_fenced_host_unseen_is_not_stopped_as_a_second_copy() {
+    let site = Site::armed();
+    site.start(2, "web", &guest("web", ""));
+    site.kill(2);
+    let source = site.runs_on("web", &[1, 3]);
+
+    // Neither agent reports while the guest moves, and the source's stays silent for longer.
+    let (host, go) = (site.host(2), site.shared("go"));
+    let command = std::fs::read_to_string(host.directory().join("command")).unwrap();
+    host.set_command(&format!("for _ in $(seq 600); do [ -e {go} ] || sleep 0.1; done\n{command}")).unwrap();
+    site.boot(2);
+    site.host(source).freeze_command().unwrap();
+    site.sh(source, &format!("virsh migrate --live web '{}' tcp://{}", host.libvirt_uri(), host.address()));
+    std::fs::write(go, "").unwrap();
+
+    let log = |id| std::fs::read_to_string(site.0.controller_log(id)).unwrap();
+    let is_answered =
+        || site.0.controllers().into_iter().any(|id| log(id).contains("a stray copy was ordered to stop"));
+    until(is_answered, |is_answered| *is_answered);
+    has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
+    site.host(source).thaw_command().unwrap();
+    site.runs_on("web", &[2]);
+    has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
+    site.turns_green();
+}
