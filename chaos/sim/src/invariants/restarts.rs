@@ -1,10 +1,11 @@
-//! S10 for restarts: the cluster destroys only a guest that hangs, and restarts nothing while a brake holds.
+//! S10 for restarts: the cluster destroys only a guest that hangs or that Ceph has fenced, and restarts nothing while a
+//! brake holds.
 
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{Event, GuestAction, GuestEvent, HostEvent, HostId, InstanceId, MonitorEvent};
 
-use crate::observation::{GuestChange, Seen};
+use crate::observation::{GuestChange, HostFact, Seen};
 
 #[derive(Debug, Default)]
 pub(super) struct Restarts {
@@ -12,6 +13,8 @@ pub(super) struct Restarts {
     maintained: BTreeSet<HostId>,
     /// The guests that hang, or that an operator has asked to destroy.
     may_be_destroyed: BTreeSet<InstanceId>,
+    /// The hosts that Ceph refuses. Their agents stop the guests that can no longer write.
+    blocklisted: BTreeSet<HostId>,
     pub(super) judged: u64,
 }
 
@@ -23,9 +26,13 @@ impl Restarts {
         | Seen::Changed { instance, change: GuestChange::Working | GuestChange::Paused, .. } = seen
         {
             self.may_be_destroyed.remove(instance);
+        } else if let Seen::Host { host, fact: HostFact::Blocklist { is_listed: true } } = seen {
+            self.blocklisted.insert(host.clone());
+        } else if let Seen::Host { host, fact: HostFact::Blocklist { is_listed: false } } = seen {
+            self.blocklisted.remove(host);
         } else if let Seen::Changed { instance, host, change: GuestChange::Destroyed } = seen {
             self.judged += 1;
-            if !self.may_be_destroyed.contains(instance) {
+            if !self.may_be_destroyed.contains(instance) && !self.blocklisted.contains(host) {
                 return Err(format!("{instance} is destroyed on {host}, and does not hang"));
             }
         }
@@ -73,6 +80,15 @@ mod tests {
         let destroyed = |scenario: Scenario| scenario.changed(1, "a", GuestChange::Destroyed);
         assert_holds::<NoNeedlessOutage>(&destroyed(hung.clone()));
         assert_violation::<NoNeedlessOutage>(&destroyed(hung.changed(1, "a", GuestChange::Working)), "does not hang");
+    }
+
+    #[test]
+    fn a_guest_may_be_destroyed_while_ceph_refuses_its_host() {
+        let ceph = |is_listed| Seen::Host { host: host("a"), fact: HostFact::Blocklist { is_listed } };
+        let refused = Scenario::new().started(1, "a", None).seen(ceph(true));
+        let destroyed = |scenario: Scenario| scenario.changed(1, "a", GuestChange::Destroyed);
+        assert_holds::<NoNeedlessOutage>(&destroyed(refused.clone()));
+        assert_violation::<NoNeedlessOutage>(&destroyed(refused.seen(ceph(false))), "does not hang");
     }
 
     #[test]
