@@ -89,6 +89,8 @@ struct Machine {
     running: BTreeMap<InstanceId, Domain>,
     /// Copies that live migrations are bringing here. They do not run, and are listed as moving.
     incoming: BTreeMap<InstanceId, Domain>,
+    /// The guests whose last process here has come by live migration.
+    migrated_here: BTreeSet<InstanceId>,
     /// Guests that migrated away and have not returned. libvirt stores this for persistent domains, and sends an event
     /// for the others.
     departed: BTreeMap<InstanceId, Domain>,
@@ -134,6 +136,7 @@ impl World {
             listed_then: Vec::new(),
             running: BTreeMap::new(),
             incoming: BTreeMap::new(),
+            migrated_here: BTreeSet::new(),
             departed: BTreeMap::new(),
             changes: watch::Sender::new(0),
             deferred: BTreeSet::new(),
@@ -344,6 +347,7 @@ impl World {
         machine.deferred.remove(&instance);
         machine.health.crashed.remove(&instance);
         if machine.running.insert(instance, domain).is_none() {
+            machine.migrated_here.remove(&instance);
             machine.changes.send_modify(|changes| *changes += 1);
             self.note(FactKind::Started { instance, host: host.clone(), token });
             self.open_volume(instance, host);

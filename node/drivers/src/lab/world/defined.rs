@@ -38,11 +38,8 @@ pub(super) struct Disk {
 impl Machine {
     /// Returns whether a live migration has just brought a guest, and the agent has not yet seen that it has arrived.
     pub(super) fn has_unseen_arrival(&self, instance: InstanceId) -> bool {
-        self.has_migrated_here(instance) && !self.disk.table.arrivals.contains_key(&instance)
-    }
-
-    fn has_migrated_here(&self, instance: InstanceId) -> bool {
-        self.running.get(&instance).is_some_and(|domain| !domain.details.booted)
+        let has_migrated = self.running.get(&instance).is_some_and(|domain| !domain.details.booted);
+        has_migrated && !self.disk.table.arrivals.contains_key(&instance)
     }
 
     pub(super) fn definition(&self, instance: InstanceId) -> Option<Domain> {
@@ -271,11 +268,15 @@ impl World {
         }
         disk.images.retain(|saved| *saved != instance || !disk.has_guard);
         self.start(host, domain, None);
+        if let Some(machine) = self.hosts.get_mut(host) {
+            machine.migrated_here.insert(instance);
+        }
     }
 
     pub(in crate::lab) fn comes_by_migration(&self, host: &HostId, instance: InstanceId) -> bool {
         let Some(machine) = self.hosts.get(host) else { return false };
-        machine.has_migrated_here(instance) || machine.incoming.contains_key(&instance)
+        let has_arrived = machine.running.contains_key(&instance) && machine.migrated_here.contains(&instance);
+        has_arrived || machine.incoming.contains_key(&instance)
     }
 
     pub(in crate::lab) fn save(&mut self, instance: InstanceId) {
