@@ -50,6 +50,18 @@ impl<E: Environment> Replica<E> {
         self.inner.holds_votes.send_replace(!is_allowed);
     }
 
+    /// Stands for election now, instead of at the end of the election timeout. Nothing happens while the leader's lease
+    /// lasts here, and the term rises only if a majority would grant its vote.
+    pub async fn stand_for_election(&self) {
+        // Openraft ignores its own switch for elections when it is asked for one.
+        if *self.inner.holds_votes.borrow() {
+            return;
+        }
+        if let Err(error) = self.inner.raft.trigger().elect(true).await {
+            tracing::debug!(%error, "a replica that has stopped cannot stand for election");
+        }
+    }
+
     /// Waits until this replica may vote.
     pub(super) async fn may_vote(&self) -> Result<(), HandleError> {
         let mut held = self.inner.holds_votes.subscribe();

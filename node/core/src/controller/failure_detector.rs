@@ -77,6 +77,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
                 detector.shared.local().identities.probed(&result, detector.shared.clock.now());
             }
             Some(()) = detector.findings.next(), if !detector.findings.is_empty() => {}
+            Some(()) = detector.candidacy.next(), if !detector.candidacy.is_empty() => {}
             changed = events.changed() => match changed {
                 Ok(()) => detector.shared.follow_events(),
                 Err(_) => return,
@@ -107,6 +108,8 @@ struct FailureDetector<E: Environment> {
     trust: TrustMonitor,
     /// Proposals about the trust of devices.
     findings: FuturesUnordered<BoxFuture<'static, ()>>,
+    /// At most one request to stand for election.
+    candidacy: FuturesUnordered<BoxFuture<'static, ()>>,
     network: network::Scheduler,
     network_probes: FuturesUnordered<BoxFuture<'static, network::ProbeResult>>,
     /// Probes of the addresses that hosts had before a new boot.
@@ -135,6 +138,8 @@ struct Judgement {
     network: Vec<network::ProbeRequest>,
     suspects: Vec<HostId>,
     findings: Vec<Change>,
+    /// A host reads Off, and the log lacks this controller's vote on that.
+    has_uncast_off: bool,
     settings: Settings,
 }
 
@@ -151,6 +156,7 @@ impl<E: Environment> FailureDetector<E> {
             bmc_probes: FuturesUnordered::new(),
             trust: TrustMonitor::default(),
             findings: FuturesUnordered::new(),
+            candidacy: FuturesUnordered::new(),
             network: network::Scheduler::default(),
             network_probes: FuturesUnordered::new(),
             old_address_probes: FuturesUnordered::new(),
@@ -195,6 +201,9 @@ impl<E: Environment> FailureDetector<E> {
         self.note_suspects(judged.suspects, now);
         self.propose(judged.votes);
         self.propose_findings(judged.findings);
+        if judged.has_uncast_off {
+            self.replace_silent_leader();
+        }
         for request in judged.bmc {
             if request.trigger == bmc::Trigger::Suspect {
                 self.shared.note(&request.host, None, TimelineKind::BmcAsked);
@@ -276,6 +285,7 @@ impl<E: Environment> FailureDetector<E> {
             local.judged = now;
             std::mem::take(&mut local.rechecks).iter().for_each(|host| self.bmc.recheck(host));
             let view = &local.view;
+            let has_uncast_off = verdicts.iter().any(|vote| vote.verdict == Verdict::PoweredOff);
             let may_vote = self.casts.len() < CASTS_MAX;
             let votes = if may_vote { self.pending_votes.changed(state, self.me, verdicts, now) } else { Vec::new() };
             let named = suspects
@@ -291,7 +301,7 @@ impl<E: Environment> FailureDetector<E> {
                 request.paces = local.paces.get(&request.host).cloned().unwrap_or_default();
             }
             let findings = self.trust.contradicted(state, view, now);
-            Judgement { votes, bmc, network, suspects, findings, settings: state.settings() }
+            Judgement { votes, bmc, network, suspects, findings, has_uncast_off, settings: state.settings() }
         })
     }
 
@@ -329,6 +339,17 @@ impl<E: Environment> FailureDetector<E> {
             (votes, ended.map(|proposed| proposed.map(|(at, _)| at)))
         };
         self.casts.push(cast.boxed());
+    }
+
+    /// The host that reads Off may be the leader's. If that is silent too, waiting for the election timeout would only
+    /// delay the recovery. A leader that is heard keeps its lease, and then this has no effect.
+    fn replace_silent_leader(&mut self) {
+        // Without a known leader an election is under way, which a new one would only disturb.
+        let follows = self.leaderless_since.is_none() && self.leader != Some(self.me);
+        if follows && self.candidacy.is_empty() {
+            let replica = self.shared.replica.clone();
+            self.candidacy.push(async move { replica.stand_for_election().await }.boxed());
+        }
     }
 
     /// A finding that does not reach the log is made again: by the next sweep, or by the trust monitor.
@@ -426,6 +447,8 @@ impl<E: Environment> FailureDetector<E> {
         }
         self.shared.local().local_counters.leader_changes += u64::from(self.leader.is_some());
         self.leader = leader;
+        self.pending_votes.forget_unanswered();
+        self.evidence_changed();
         // Whatever ended the last leader's term began before this controller noticed it.
         self.shared.local().resume_watch(leaderless_since - RECONNECT_TIME, now);
     }

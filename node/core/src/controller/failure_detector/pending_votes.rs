@@ -58,6 +58,11 @@ impl PendingVotes {
         }
     }
 
+    /// Forgets the proposals without an answer. They may hang on a leader that is gone.
+    pub(crate) fn forget_unanswered(&mut self) {
+        self.pending.retain(|_, pending| pending.at.is_some());
+    }
+
     /// Forgets a proposal that failed or whose outcome is unknown: what differs is proposed again.
     pub(crate) fn failed(&mut self, votes: &[Vote]) {
         for vote in votes {
