@@ -18,6 +18,10 @@ use crate::environment::Probes;
 /// waits for its probe.
 const IN_FLIGHT_MAX: usize = 64;
 
+/// Further probes of hosts that have just fallen silent. Each takes its whole deadline, and a verdict waits for it. A
+/// host gets such a place once for each silence, so hosts that stay silent cost no more for it.
+const FIRST_PROBES_MAX: usize = 1024;
+
 /// Probe interval for a host whose heartbeats arrive.
 const SWEEP_INTERVAL: Millis = Millis(30_000);
 
@@ -42,10 +46,12 @@ pub(crate) enum Channel {
 }
 
 /// Why a host is probed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Trigger {
     /// Its heartbeats are late.
     Late,
+    /// It is late, and has not been probed since its last heartbeat.
+    JustSilent,
     /// The periodic sweep reached it.
     Sweep,
     /// It is late and answers, so it may be frozen.
@@ -111,11 +117,20 @@ impl ProbeResult {
 /// Decides when each host is probed. Pure.
 #[derive(Debug, Default)]
 pub(crate) struct Scheduler {
-    asked: BTreeMap<(HostId, Channel), Millis>,
-    in_flight: BTreeMap<(HostId, Channel), Trigger>,
-    /// Start time of the last finished probe.
-    ended: BTreeMap<(HostId, Channel), Millis>,
+    hosts: BTreeMap<HostId, Vec<LastProbe>>,
+    /// How many probes are in flight for each reason.
+    in_flight: BTreeMap<Trigger, usize>,
     sweep: Sweep,
+}
+
+/// The last probe of one channel.
+#[derive(Debug)]
+struct LastProbe {
+    channel: Channel,
+    asked: Millis,
+    in_flight: Option<Trigger>,
+    /// Start time of the last finished probe.
+    ended: Option<Millis>,
 }
 
 impl Scheduler {
@@ -127,13 +142,18 @@ impl Scheduler {
             late.sort_by_cached_key(|(host, observation)| self.urgency(host, observation));
         }
         let mut requests = Vec::new();
-        for trigger in [Trigger::Late, Trigger::MayBeFrozen] {
+        for trigger in [Trigger::Late, Trigger::JustSilent, Trigger::MayBeFrozen] {
             let room = requests.len() + self.room(trigger);
             for (host, observation) in &late {
                 if requests.len() >= room {
                     break;
                 }
-                if trigger == Trigger::Late || may_be_frozen(state, host, observation) {
+                let is_wanted = match trigger {
+                    Trigger::Late | Trigger::Sweep => true,
+                    Trigger::JustSilent => self.is_just_silent(host, observation),
+                    Trigger::MayBeFrozen => may_be_frozen(state, host, observation),
+                };
+                if is_wanted {
                     requests.extend(self.request(state, host, trigger, now));
                 }
             }
@@ -156,14 +176,23 @@ impl Scheduler {
 
     /// Returns the oldest of the last probes of a host's addresses; `None` if one was never probed, or there is none.
     fn longest_unasked_since(&self, host: &Host) -> Option<Millis> {
-        addresses(host).map(|(channel, _)| self.asked.get(&(host.id.clone(), channel)).copied()).min().flatten()
+        self.last_probes(host).map(|last| Some(last?.asked)).min().flatten()
+    }
+
+    /// Returns the last probe of each of a host's addresses.
+    fn last_probes(&self, host: &Host) -> impl Iterator<Item = Option<&LastProbe>> {
+        let known = self.hosts.get(&host.id).map_or(&[][..], Vec::as_slice);
+        addresses(host).map(move |(channel, _)| known.iter().find(|last| last.channel == channel))
+    }
+
+    fn is_just_silent(&self, host: &Host, observation: &HostObservation) -> bool {
+        observation.heartbeat.is_some_and(|beat| self.longest_unasked_since(host) <= Some(beat.at))
     }
 
     /// Returns whether a host has an address without a failed probe since its last sign of life. If so, only its agent
     /// is known to be gone (rule 25 in deploy/docs/safety.md).
     pub(crate) fn may_answer(&self, host: &Host, observation: &HostObservation) -> bool {
-        addresses(host)
-            .any(|(channel, _)| self.ended.get(&(host.id.clone(), channel)).copied() <= last_alive(observation))
+        self.last_probes(host).any(|last| last.and_then(|last| last.ended) <= last_alive(observation))
     }
 
     /// Returns whether a vote would withdraw `AgentSilent` only because the host's next probe is late.
@@ -187,7 +216,8 @@ impl Scheduler {
     }
 
     fn room(&self, trigger: Trigger) -> usize {
-        IN_FLIGHT_MAX.saturating_sub(self.in_flight.values().filter(|of| **of == trigger).count())
+        let places = if trigger == Trigger::JustSilent { FIRST_PROBES_MAX } else { IN_FLIGHT_MAX };
+        places.saturating_sub(self.in_flight.get(&trigger).copied().unwrap_or_default())
     }
 
     fn urgency(&self, host: &Host, observation: &HostObservation) -> Urgency {
@@ -207,39 +237,37 @@ impl Scheduler {
             .map_or(DEADLINE_MAX, |row| row.check_interval)
             .clamp(INTERVAL_MIN, INTERVAL_MAX);
         let interval = match trigger {
-            Trigger::Late | Trigger::MayBeFrozen => check,
+            Trigger::Late | Trigger::JustSilent | Trigger::MayBeFrozen => check,
             Trigger::Sweep => SWEEP_INTERVAL,
         };
         let mut requests = Vec::new();
         for (channel, address) in addresses(host) {
             let (channel, deadline) = match (trigger, channel) {
-                (Trigger::Late | Trigger::Sweep, _) => (channel, check.min(DEADLINE_MAX)),
+                (Trigger::Late | Trigger::JustSilent | Trigger::Sweep, _) => (channel, check.min(DEADLINE_MAX)),
                 (Trigger::MayBeFrozen, Channel::Health(place)) => (Channel::Response(place), RESPONSE_DEADLINE),
                 (Trigger::MayBeFrozen, Channel::Ping(_) | Channel::Response(_)) => continue,
             };
-            let key = (host.id.clone(), channel);
-            let is_due = self.asked.get(&key).is_none_or(|asked| now - *asked >= interval);
-            if is_due && !self.in_flight.contains_key(&key) {
-                self.in_flight.insert(key.clone(), trigger);
-                self.asked.insert(key, now);
-                let address = address.clone();
-                requests.push(ProbeRequest {
-                    host: host.id.clone(),
-                    channel,
-                    address,
-                    asked: now,
-                    deadline: deadline.into(),
-                });
+            let known = self.hosts.entry(host.id.clone()).or_default();
+            match known.iter_mut().find(|last| last.channel == channel) {
+                Some(last) if last.in_flight.is_some() || now - last.asked < interval => continue,
+                Some(last) => (last.asked, last.in_flight) = (now, Some(trigger)),
+                None => known.push(LastProbe { channel, asked: now, in_flight: Some(trigger), ended: None }),
             }
+            *self.in_flight.entry(trigger).or_default() += 1;
+            let (host, address) = (host.id.clone(), address.clone());
+            requests.push(ProbeRequest { host, channel, address, asked: now, deadline: deadline.into() });
         }
         requests
     }
 
     /// Records the end of a probe.
     pub(crate) fn ended(&mut self, request: &ProbeRequest) {
-        let key = (request.host.clone(), request.channel);
-        self.in_flight.remove(&key);
-        self.ended.insert(key, request.asked);
+        let mut known = self.hosts.get_mut(&request.host).into_iter().flatten();
+        let Some(last) = known.find(|last| last.channel == request.channel) else { return };
+        last.ended = Some(request.asked);
+        if let Some(count) = last.in_flight.take().and_then(|trigger| self.in_flight.get_mut(&trigger)) {
+            *count -= 1;
+        }
     }
 }
 
@@ -252,9 +280,9 @@ fn addresses(host: &Host) -> impl Iterator<Item = (Channel, &String)> {
 
 /// Returns whether a late host has answered a probe since its last heartbeat, and its segment recovers frozen hosts.
 fn may_be_frozen(state: &State, host: &Host, observation: &HostObservation) -> bool {
-    let Some(segment) = state.segment_of(&host.id) else { return false };
-    segment.policy.reactions.covers(PartialFailure::Frozen)
-        && observation.ping.max(observation.health) > observation.heartbeat.map(|beat| beat.at)
+    let segment = || state.segment(host.segment()?);
+    observation.ping.max(observation.health) > observation.heartbeat.map(|beat| beat.at)
+        && segment().is_some_and(|segment| segment.policy.reactions.covers(PartialFailure::Frozen))
 }
 
 /// Returns a host's last sign of life.
@@ -347,6 +375,16 @@ mod tests {
             due(&mut scheduler, &log.state, &view, Millis(now)).iter().for_each(|request| scheduler.ended(request));
         }
         assert_eq!(open(&scheduler), 0);
+    }
+
+    #[test]
+    fn hosts_that_fall_silent_together_are_all_probed_at_once_but_only_the_first_time() {
+        let (log, view) = site(Millis::ZERO);
+        let mut scheduler = Scheduler::default();
+        let first = due(&mut scheduler, &log.state, &view, Millis(2000));
+        assert_eq!(first.len(), 200);
+        first.iter().for_each(|request| scheduler.ended(request));
+        assert_eq!(due(&mut scheduler, &log.state, &view, Millis(5000)).len(), IN_FLIGHT_MAX);
     }
 
     #[test]
