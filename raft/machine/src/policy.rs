@@ -33,6 +33,7 @@ pub(crate) mod reconciler;
 pub(crate) mod recovery;
 mod relocation;
 mod report;
+mod rests;
 mod start_order;
 mod storage;
 pub(crate) mod targets;

@@ -261,9 +261,7 @@ impl<E: Environment> FailureDetector<E> {
             let suspects = watched.suspects();
             let network = self.network.due(state, &watched, now);
             local.witnesses = watched.storage_witnesses();
-            if let Some(outage) = watched.outage() {
-                local.view.outage = Some(outage);
-            }
+            let outage = watched.outage();
             let is_unprobed = |id: &HostId, observation: &HostObservation| {
                 state.host(id).is_some_and(|host| self.network.may_answer(host, observation))
             };
@@ -273,6 +271,8 @@ impl<E: Environment> FailureDetector<E> {
                     || local.view.hosts.get(&vote.host).is_none_or(|seen| !is_unprobed(&vote.host, seen))
             });
             verdicts.retain(|vote| !self.network.has_yet_to_ask_again(state, &local.view, self.me, vote));
+            local.watchlist.rest(&watched, self.me, &verdicts);
+            local.view.outage = outage.or(local.view.outage);
             // A later reconnect storm does not withdraw a cast vote, or the controllers might never agree at once.
             let cast = |vote: &Vote| Some(state.host(&vote.host)?.votes.get(&self.me)?.verdict);
             let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
@@ -418,6 +418,8 @@ impl<E: Environment> FailureDetector<E> {
         self.network.ended(&result.request);
         let mut local = self.shared.local();
         result.record(&mut local.view);
+        // A vote may have waited for this probe.
+        local.watchlist.wake(&result.request.host);
         if matches!(result.request.channel, network::Channel::Response(_)) {
             // The address has its own result, from the health probe.
             return;

@@ -65,6 +65,10 @@ impl Watched<'_> {
         Some(Outage { since, seen: self.now })
     }
 
+    pub(super) fn most_are_late(&self) -> bool {
+        HeartbeatCounts::of(self, &self.state.settings()).most_are_late()
+    }
+
     /// See [`suspects`].
     pub fn suspects(&self) -> Vec<HostId> {
         let settings = self.state.settings();
@@ -92,17 +96,17 @@ enum Scope {
 }
 
 fn judge_hosts(watched: &Watched<'_>, scope: Scope) -> Vec<Vote> {
-    let Watched { state, view, now, .. } = *watched;
+    let Watched { state, now, .. } = *watched;
     let settings = &state.settings();
     let mut votes = Vec::new();
-    for &(host, observed) in &watched.hosts {
+    for (host, observed, _) in watched.with_rests().filter(|(.., resting)| resting.is_none()) {
         if let Scope::ChangesOf(controller) = scope
             && let Some(beat) = fresh_heartbeat(observed, settings, now)
             && !live_host_may_need_vote(state, controller, host, beat)
         {
             continue;
         }
-        votes.extend(VerdictInput { state, host, observed, settings, view, now, watched }.vote());
+        votes.extend(VerdictInput::new(watched, settings, host, observed).vote());
     }
     discount_own_outage(watched, settings, &mut votes);
     votes
@@ -118,7 +122,7 @@ pub(super) fn live_host_may_need_vote(state: &State, controller: ControllerId, h
 
 /// Turns `Unreachable` votes into `CutOff` while most hosts are late, and drops them for a while after such an outage.
 fn discount_own_outage(watched: &Watched<'_>, settings: &Settings, votes: &mut Vec<Vote>) {
-    let Watched { state, view, now, .. } = *watched;
+    let Watched { state, view, .. } = *watched;
     // Counting takes another pass over the hosts, so it is left out when it could change no vote.
     if votes.iter().all(|vote| vote.verdict != Verdict::Unreachable) {
         return;
@@ -132,15 +136,14 @@ fn discount_own_outage(watched: &Watched<'_>, settings: &Settings, votes: &mut V
     }
     votes.retain(|vote| {
         let Some(host) = state.host(&vote.host).filter(|_| vote.verdict == Verdict::Unreachable) else { return true };
-        let observed = view.observation_of(&host.id);
-        !is_excused(&VerdictInput { state, host, observed, settings, view, now, watched })
+        !is_excused(&VerdictInput::new(watched, settings, host, view.observation_of(&host.id)))
     });
 }
 
 /// Returns whether this controller's last outage still explains a host's silence. Hosts do not all reconnect at once,
 /// so each gets its whole timeout again after the outage. One that was silent well before gets the rest of its wait.
 fn is_excused(input: &VerdictInput<'_>) -> bool {
-    let VerdictInput { state, host, observed, settings, view, now, watched } = *input;
+    let VerdictInput { state, host, observed, settings, view, now, watched, .. } = *input;
     let Some(outage) = view.outage else { return false };
     if now - outage.seen <= RECONNECT_TIME {
         return true;
@@ -184,13 +187,13 @@ impl HeartbeatCounts {
         let Watched { state, view, now, .. } = *watched;
         let late_after = late_after(settings.heartbeat_interval);
         let mut late = Vec::new();
-        for &(host, observed) in &watched.hosts {
+        for (host, observed, resting) in watched.with_rests() {
             let Some(beat) = observed.heartbeat else { continue };
             let last_heard = view.last_heard(observed);
             // Within its slack an agent does not know the shorter interval yet, so its silence means nothing.
             let is_late = now - last_heard > late_after + beat.slack(settings.heartbeat_interval);
-            if is_late && is_silence_unexplained(&VerdictInput { state, host, observed, settings, view, now, watched })
-            {
+            let verdict = || resting.or_else(|| VerdictInput::new(watched, settings, host, observed).verdict());
+            if is_late && is_silence_unexplained(host, verdict) {
                 late.push(last_heard);
             }
         }
@@ -214,12 +217,11 @@ impl HeartbeatCounts {
 }
 
 /// Returns whether a late host should be sending heartbeats, and nothing is known about why it does not.
-fn is_silence_unexplained(input: &VerdictInput<'_>) -> bool {
-    let host = input.host;
+fn is_silence_unexplained(host: &Host, verdict: impl FnOnce() -> Option<Verdict>) -> bool {
     if host.enrolment.is_none() || host.admitted_boot().is_none() || host.maintenance.is_some() {
         return false;
     }
-    match input.verdict() {
+    match verdict() {
         None | Some(Verdict::Unreachable | Verdict::Alive { .. } | Verdict::CannotTell(Uncertainty::Waiting)) => true,
         // For example, a host that is off is expected to be silent, and one that answers probes is reachable.
         Some(Verdict::PoweredOff | Verdict::CannotTell(_)) => false,

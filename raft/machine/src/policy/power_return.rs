@@ -75,6 +75,11 @@ impl PowerReturns {
         others.any(|(other, observed)| self.lost_power_at(other, observed, own.last.at))
     }
 
+    /// Returns whether a host's BMC has ever come back after a silence.
+    pub(super) fn has_returned(&self, host: &HostId) -> bool {
+        self.seen.contains_key(host)
+    }
+
     /// Returns whether a host's BMC has been back for so long that its agent would have reconnected after a network failure.
     pub(super) fn has_had_time_to_reconnect(&self, host: &HostId, now: Millis) -> bool {
         self.seen.get(host).is_some_and(|own| now - own.at > RECONNECT_TIME)

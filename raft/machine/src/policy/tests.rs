@@ -17,6 +17,7 @@ mod reboot;
 mod recovery;
 mod recovery_drill;
 mod relocation;
+mod rests;
 mod scale;
 pub(crate) mod shortcuts;
 mod start_order;

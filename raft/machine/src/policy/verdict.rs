@@ -17,7 +17,10 @@
 //! on the host that the controller itself runs on (rule 27). The one exception is a frozen host after its segment's wait
 //! (rule 72).
 
+use std::cell::Cell;
+
 use super::bmc_heartbeat::TimerVerdict;
+use super::watch::Census;
 use crate::added::Added;
 use crate::command::{Evidence, Uncertainty, Verdict, Vote};
 use crate::lifecycle::StopKind;
@@ -65,9 +68,49 @@ pub(super) struct VerdictInput<'a> {
     pub(super) view: &'a View,
     pub(super) now: Millis,
     pub(super) watched: &'a Watched<'a>,
+    /// Time alone changes no verdict that was given so far until this moment has passed.
+    pub(super) holds_until: Cell<Millis>,
+    /// What those verdicts have taken from the other hosts.
+    pub(super) census: Cell<Option<Census>>,
 }
 
-impl VerdictInput<'_> {
+impl<'a> VerdictInput<'a> {
+    pub(super) fn new(
+        watched: &'a Watched<'a>,
+        settings: &'a Settings,
+        host: &'a Host,
+        observed: &'a HostObservation,
+    ) -> Self {
+        let Watched { state, view, now, .. } = *watched;
+        let holds_until = Cell::new(Millis(u64::MAX));
+        Self { state, host, observed, settings, view, now, watched, holds_until, census: Cell::new(None) }
+    }
+
+    /// Returns whether a moment is at most `age_max` ago. Every comparison with the time on a silent host goes through
+    /// here or through [`Self::expires_after`], so that the host is judged again when the result changes.
+    fn is_within(&self, moment: Millis, age_max: Millis) -> bool {
+        let is_within = self.now - moment <= age_max;
+        if is_within {
+            self.expires_after(moment + age_max);
+        }
+        is_within
+    }
+
+    fn expires_after(&self, moment: Millis) {
+        self.holds_until.set(self.holds_until.get().min(moment));
+    }
+
+    /// Notes that the verdict depends on more than the host's own row and evidence, and must be made anew each time.
+    fn expires_at_once(&self) {
+        self.expires_after(Millis::ZERO);
+    }
+
+    fn census(&self) -> Census {
+        let census = *self.watched.census();
+        self.census.set(Some(census));
+        census
+    }
+
     /// Returns the verdict together with the evidence that the log keeps beside it.
     pub(super) fn vote(&self) -> Option<Vote> {
         let verdict = self.verdict()?;
@@ -154,13 +197,13 @@ impl VerdictInput<'_> {
         // A device can be wrong, so its Off is no evidence against a host that shows a sign of life (rule 12): it
         // answers a probe, writes to its storage well after its last heartbeat, or runs this very controller.
         if let Some(answered) = self.observed.answered_without_heartbeats(self.settings)
-            && self.now - answered <= timeout.min(ANSWER_FRESH)
+            && self.is_within(answered, timeout.min(ANSWER_FRESH))
         {
             return false;
         }
         if let Some(wrote) = self.observed.storage.wrote
             && wrote - last_heard > self.settings.suspect_after
-            && self.now - wrote <= ANSWER_FRESH
+            && self.is_within(wrote, ANSWER_FRESH)
         {
             return false;
         }
@@ -181,6 +224,9 @@ impl VerdictInput<'_> {
         }
         // A fallback does a booting host no harm, and recovers its guests sooner. The executor then sends no power-off.
         let returns = &self.watched.watch.returns;
+        if returns.has_returned(&self.host.id) {
+            self.expires_at_once();
+        }
         if returns.has_had_time_to_reconnect(&self.host.id, self.now)
             && returns.is_booting(self.state, self.view, self.host, self.now)
             && !self.state.has_fallback(self.host)
@@ -221,19 +267,24 @@ impl VerdictInput<'_> {
     fn has_been_silent_for(&self, wait: Millis) -> bool {
         // Each heartbeat and each answer to a probe begins the wait again.
         let last_alive = self.observed.last_heartbeat_at().max(self.last_probe_answer()).unwrap_or_default();
-        if self.now - last_alive.max(self.view.since) > wait {
+        if !self.is_within(last_alive.max(self.view.since), wait) {
             return true;
         }
+        let watched = self.watched.watch.watched(last_alive, self.now);
+        if watched <= wait {
+            self.expires_after(self.now + (wait - watched));
+        }
         // A host that came back during the last interruption may not have reconnected yet.
-        self.now - self.view.since > RECONNECT_TIME && self.watched.watch.watched(last_alive, self.now) > wait
+        !self.is_within(self.view.since, RECONNECT_TIME) && watched > wait
     }
 
     /// Returns why a host that this controller has not heard since its start is not voted dead (rules 24 and 79).
     fn reason_to_spare_unheard_host(&self, timeout: Millis) -> Option<Uncertainty> {
         if self.watched.watch.has_refused(&self.host.id, self.now) {
+            self.expires_at_once();
             return Some(Uncertainty::NeverSeen);
         }
-        let hears_most = || self.watched.census().hears_most_besides(self.host);
+        let hears_most = || self.census().hears_most_besides(self.host);
         if self.heard_host_before_restart() {
             if !self.has_been_silent_for(RECONNECT_TIME + self.wait(timeout).max(timeout)) {
                 // `Waiting` would take a dead vote back, without any sign of life (rule 19).
@@ -243,6 +294,9 @@ impl VerdictInput<'_> {
         }
         // After a power cut of the site, the host may be slow to boot.
         let has_had_its_time = self.has_been_silent_for(self.state.stop_grace(self.host).max(timeout));
+        if has_had_its_time {
+            self.expires_at_once();
+        }
         if has_had_its_time && self.state.awaits_host_after_cold_start(self.host) && hears_most() {
             return None;
         }
@@ -256,17 +310,14 @@ impl VerdictInput<'_> {
 
     /// Returns whether this controller's vote in the log shows that it had heard the host, and only it has restarted.
     fn heard_host_before_restart(&self) -> bool {
-        let Some((me, stopped_at)) = self.watched.watch.start else { return false };
+        let Some((me, _)) = self.watched.watch.start else { return false };
         let had_heard = match self.host.votes.get(&me).map(|vote| vote.verdict) {
             Some(Verdict::Alive { boot }) => self.host.admitted_boot() == Some(boot),
             Some(Verdict::Unreachable | Verdict::CannotTell(Uncertainty::Waiting | Uncertainty::CutOff)) => true,
             Some(Verdict::PoweredOff | Verdict::CannotTell(_)) | None => false,
         };
         // If other hosts have booted since, this one may be booting too.
-        had_heard
-            && self.state.protects_hosts()
-            && self.host.announced_stop().is_none()
-            && self.watched.census().last_boot_at <= stopped_at
+        had_heard && self.state.protects_hosts() && self.host.announced_stop().is_none() && !self.census().has_new_boot
     }
 
     /// Returns whether a host that answers probes shows no life above its kernel, and its segment recovers from that
@@ -280,7 +331,7 @@ impl VerdictInput<'_> {
         let Some(read_at) = self.observed.timer_stopped_with_agent() else { return false };
         // Voters leave the BMC to the executor of a fence, so the last reading before that stands.
         let is_being_fenced = matches!(self.host.state, HostState::Fencing { .. });
-        if self.now - read_at > FROZEN_EVIDENCE_FRESH && !is_being_fenced {
+        if !self.is_within(read_at, FROZEN_EVIDENCE_FRESH) && !is_being_fenced {
             return false;
         }
         let has_responded = self.is_recent(self.observed.responded, FROZEN_EVIDENCE_FRESH);
@@ -294,7 +345,7 @@ impl VerdictInput<'_> {
     /// Returns whether something happened after the last heartbeat, and at most `age_max` ago.
     fn is_recent(&self, moment: Option<Millis>, age_max: Millis) -> bool {
         let Some(at) = moment else { return false };
-        self.observed.is_after_last_heartbeat(moment) && self.now - at <= age_max
+        self.observed.is_after_last_heartbeat(moment) && self.is_within(at, age_max)
     }
 
     /// Returns when the host last answered a probe of a kind that is still configured for it.
@@ -329,7 +380,7 @@ impl VerdictInput<'_> {
     /// Returns whether the host's crash kernel is saving a dump, and has not used up its time.
     fn is_dumping(&self) -> bool {
         let Some(beat) = self.observed.heartbeat else { return false };
-        self.is_recent(self.observed.dumping, DUMP_FRESH) && self.now - beat.at <= DUMP_MAX
+        self.is_recent(self.observed.dumping, DUMP_FRESH) && self.is_within(beat.at, DUMP_MAX)
     }
 
     /// Returns how long the host may be silent. Its BMC timer and its storage heartbeat adjust the `timeout`.
@@ -363,7 +414,7 @@ impl VerdictInput<'_> {
         if self.host.supersedes(beat.announcement()) && self.host.announced_stop().is_none() {
             return None;
         }
-        if self.now - beat.at > self.state.stop_grace(self.host) {
+        if !self.is_within(beat.at, self.state.stop_grace(self.host)) {
             return None;
         }
         Some(stop)

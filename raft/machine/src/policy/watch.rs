@@ -76,33 +76,37 @@ impl Watch {
 }
 
 /// What a controller knows of all hosts together. It takes a pass over them, so it is made only for a host that was never heard.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Census {
-    /// The hosts that should be sending heartbeats.
-    expected: usize,
-    heard: usize,
-    /// The entry that recorded the latest boot of any host.
-    pub(super) last_boot_at: LogIndex,
+    /// Most of the hosts that should be sending heartbeats are heard.
+    hears_most: bool,
+    /// The same if one silent host among them is left out.
+    hears_most_others: bool,
+    /// The log has recorded a boot since this controller started.
+    pub(super) has_new_boot: bool,
 }
 
 impl Census {
-    pub(super) fn of(state: &State, view: &View, now: Millis) -> Self {
+    pub(super) fn of(state: &State, view: &View, watch: &Watch, now: Millis) -> Self {
         let settings = state.settings();
-        let mut census = Self::default();
+        let (mut expected, mut heard, mut last_boot_at) = (0, 0, LogIndex(0));
         for (host, observed) in view.of_hosts(state) {
-            census.last_boot_at =
-                census.last_boot_at.max(host.agent.as_ref().map_or(LogIndex(0), |agent| agent.boot_at));
+            last_boot_at = last_boot_at.max(host.agent.as_ref().map_or(LogIndex(0), |agent| agent.boot_at));
             if is_expected(host) {
-                census.expected += 1;
-                census.heard += usize::from(fresh_heartbeat(observed, &settings, now).is_some());
+                expected += 1;
+                heard += usize::from(fresh_heartbeat(observed, &settings, now).is_some());
             }
         }
-        census
+        Self {
+            hears_most: heard * 2 > expected,
+            hears_most_others: heard * 2 >= expected,
+            has_new_boot: watch.start.is_some_and(|(_, stopped_at)| last_boot_at > stopped_at),
+        }
     }
 
     /// Returns whether most hosts other than this silent one are heard.
     pub(super) fn hears_most_besides(&self, silent: &Host) -> bool {
-        self.heard * 2 > self.expected - usize::from(is_expected(silent))
+        if is_expected(silent) { self.hears_most_others } else { self.hears_most }
     }
 }
 

@@ -4,13 +4,16 @@
 //! witness is due for such a host. It comes back onto the list when an entry concerns it, when a heartbeat says
 //! something new, or when its next heartbeat is overdue.
 //!
+//! A silent host stays on the list, but its verdict is made again only when it may have changed (`rests.rs`).
+//!
 //! Invariant: each function of [`Watched`] gives the same result for the listed hosts as for all hosts.
 
 use std::sync::{Arc, OnceLock};
 
 use super::liveness::{late_after, live_host_may_need_vote};
+use super::rests::Rests;
 use super::watch::{Census, Watch};
-use crate::command::Verdict;
+use crate::command::{Verdict, Vote};
 use crate::id::{ControllerId, HostId};
 use crate::policy::{Heartbeat, HostObservation, Outage, View};
 use crate::state::{Agenda, Host, Settings, State};
@@ -25,6 +28,7 @@ pub struct Watchlist {
     watch: Arc<Watch>,
     /// The last outage that the watch has.
     outage: Option<Outage>,
+    rests: Rests,
 }
 
 /// The hosts to judge at one moment, by name, each with its observation.
@@ -34,6 +38,8 @@ pub struct Watched<'a> {
     pub(super) view: &'a View,
     pub(super) now: Millis,
     pub(super) hosts: Vec<(&'a Host, &'a HostObservation)>,
+    /// The verdict on each of `hosts` that rests. Empty if none does.
+    pub(super) resting: Vec<Option<Verdict>>,
     pub(super) watch: Arc<Watch>,
     census: OnceLock<Census>,
 }
@@ -52,23 +58,39 @@ impl Watchlist {
     /// Notes a period in which this controller may not have heard hosts, such as a pause or an election.
     pub fn interrupted(&mut self, from: Millis, until: Millis) {
         Arc::make_mut(&mut self.watch).add_gap(from, until);
+        self.rests.wake_all();
     }
 
     /// Notes that this controller has refused an agent with a host's name.
     pub fn refused(&mut self, host: &HostId, now: Millis) {
         Arc::make_mut(&mut self.watch).note_refusal(host, now);
+        self.rests.wake(host);
     }
 
     /// Notes that a host's BMC has answered. Call it before the view gets that reading.
     pub fn bmc_answered(&mut self, view: &View, host: &HostId, at: Millis) {
         if self.watch.returns.is_return(view, host, at) {
             Arc::make_mut(&mut self.watch).returns.note(view, host, at);
+            self.rests.wake(host);
         }
     }
 
     /// Returns whether a host lost its power together with others, has just got it back, and is given time to boot.
     pub fn is_booting(&self, state: &State, view: &View, host: &Host, now: Millis) -> bool {
         self.watch.returns.is_booting(state, view, host, now)
+    }
+
+    /// Leaves the silent hosts out of later [`Watched::changed_votes`] for as long as their verdicts stay the same.
+    ///
+    /// `watched` is the result of the last update, and `due` what the caller has kept of its changed votes. A caller that
+    /// has dropped a vote must [wake](Self::wake) that host when its reason ends.
+    pub fn rest(&mut self, watched: &Watched<'_>, me: ControllerId, due: &[Vote]) {
+        self.rests.begin(watched, me, due);
+    }
+
+    /// Has a resting host judged again.
+    pub fn wake(&mut self, host: &HostId) {
+        self.rests.wake(host);
     }
 
     /// Brings the list up to date, and returns its hosts.
@@ -86,12 +108,19 @@ impl Watchlist {
         self.agenda.add_overdue(overdue_until);
         let mut hosts = Vec::new();
         let mut dismissed = Vec::new();
+        let mut all = self.agenda.is_crowded(state).then(|| view.of_hosts(state).peekable());
         for id in self.agenda.hosts() {
-            let Some(host) = state.host(id) else {
+            let found = match &mut all {
+                Some(all) => {
+                    while all.next_if(|(host, _)| host.id < *id).is_some() {}
+                    all.next_if(|(host, _)| host.id == *id)
+                }
+                None => state.host(id).map(|host| (host, view.observation_of(id))),
+            };
+            let Some((host, observed)) = found else {
                 dismissed.push((id.clone(), None));
                 continue;
             };
-            let observed = view.observation_of(id);
             match observed.heartbeat {
                 Some(beat) if beat.at > overdue_until && is_agreed(state, me, host, beat) => {
                     dismissed.push((id.clone(), Some(beat.at)));
@@ -102,19 +131,36 @@ impl Watchlist {
         for (id, last_heartbeat) in dismissed {
             self.agenda.dismiss(&id, last_heartbeat);
         }
-        Watched { state, view, now, hosts, watch: Arc::clone(&self.watch), census: OnceLock::new() }
+        let mut watched = Watched::of(state, view, now, hosts, Arc::clone(&self.watch));
+        self.rests.update(&mut watched);
+        watched
     }
 }
 
 impl<'a> Watched<'a> {
     /// Returns every host.
     pub fn all(state: &'a State, view: &'a View, now: Millis) -> Self {
-        let watch = Arc::new(Watch::of(view));
-        Self { state, view, now, hosts: view.of_hosts(state).collect(), watch, census: OnceLock::new() }
+        Self::of(state, view, now, view.of_hosts(state).collect(), Arc::new(Watch::of(view)))
+    }
+
+    pub(super) fn of(
+        state: &'a State,
+        view: &'a View,
+        now: Millis,
+        hosts: Vec<(&'a Host, &'a HostObservation)>,
+        watch: Arc<Watch>,
+    ) -> Self {
+        Self { state, view, now, hosts, resting: Vec::new(), watch, census: OnceLock::new() }
+    }
+
+    /// Returns the hosts, and the verdicts on those that rest.
+    pub(super) fn with_rests(&self) -> impl Iterator<Item = (&'a Host, &'a HostObservation, Option<Verdict>)> {
+        let verdicts = self.resting.iter().copied().chain(std::iter::repeat(None));
+        self.hosts.iter().zip(verdicts).map(|(&(host, observed), verdict)| (host, observed, verdict))
     }
 
     pub(super) fn census(&self) -> &Census {
-        self.census.get_or_init(|| Census::of(self.state, self.view, self.now))
+        self.census.get_or_init(|| Census::of(self.state, self.view, &self.watch, self.now))
     }
 
     /// Returns the hosts whose probes are due more often than the sweep's, because their heartbeats are late.

@@ -58,6 +58,11 @@ impl Agenda {
         self.due.iter()
     }
 
+    /// Returns whether so many hosts are due that a pass over all is quicker than a lookup for each.
+    pub(crate) fn is_crowded(&self, state: &State) -> bool {
+        self.due.len() * 8 > state.hosts.len()
+    }
+
     /// Returns the first host that is due, from a name on.
     pub fn first_from(&self, name: &HostId) -> Option<&HostId> {
         self.due.range(name..).next()

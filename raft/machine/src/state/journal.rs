@@ -44,7 +44,7 @@ impl State {
     }
 
     /// Returns the hosts that the entries after `as_of` have concerned, or `None` if that is not known.
-    pub(super) fn hosts_changed_after(&self, as_of: Option<LogIndex>) -> Option<BTreeSet<&HostId>> {
+    pub(crate) fn hosts_changed_after(&self, as_of: Option<LogIndex>) -> Option<BTreeSet<&HostId>> {
         let as_of = as_of?;
         if as_of < self.journal.complete_after || as_of > self.last_entry() {
             return None;

@@ -2,11 +2,14 @@
 //!
 //! The rig makes the comparison for each entry of every test, and `state/tests/property.rs` for arbitrary logs.
 
+use crate::command::Vote;
 use crate::id::{BootId, ControllerId, HostId};
 use crate::lifecycle::StopKind;
+use crate::outcome::Power;
 use crate::policy::mass_failure::SilentHosts;
 use crate::policy::quorum::SurvivingVoters;
-use crate::policy::{Decision, View, Watched, Watchlist, admission, fencing, lifecycle};
+use crate::policy::verdict::VerdictInput;
+use crate::policy::{Decision, HostObservation, PowerReading, View, Watched, Watchlist, admission, fencing, lifecycle};
 use crate::state::fence::limits::LimitCache;
 use crate::state::{SegmentStorageIndex, State, UnlistedHosts, fallback, may_run_on};
 use crate::time::Millis;
@@ -47,6 +50,52 @@ impl Follower {
         self.view.heard(host, boot, self.now, Millis(2500));
         self.view.announced(host, self.now, stop);
         self.watchlist.heard(host, before, self.view.hosts[host].heartbeat.unwrap());
+    }
+
+    /// Returns the evidence on a host, for a change that the watchlist is not told of.
+    pub(crate) fn evidence(&mut self, host: &HostId) -> &mut HostObservation {
+        self.view.hosts.entry(host.clone()).or_default()
+    }
+
+    pub(crate) fn read_power(&mut self, host: &HostId, power: Power) {
+        self.watchlist.bmc_answered(&self.view, host, self.now);
+        self.view.read_power(host, PowerReading { at: self.now, power });
+    }
+
+    pub(crate) fn pause(&mut self, lasts: Millis) {
+        self.watchlist.interrupted(self.now, self.now + lasts);
+        self.now = self.now + lasts;
+        self.view.since = self.now;
+    }
+
+    pub(crate) fn refuse(&mut self, host: &HostId) {
+        self.watchlist.refused(host, self.now);
+    }
+
+    /// Forgets all evidence.
+    pub(crate) fn restart(&mut self) {
+        *self = Self { now: self.now, view: View { since: self.now, ..View::default() }, ..Self::default() };
+    }
+
+    /// Returns the votes that are due, after it has compared them with those of a new judgement on every host. Lets the
+    /// other silent hosts rest.
+    pub(crate) fn judge(&mut self, state: &State) -> Vec<Vote> {
+        let some = self.watchlist.update(state, &self.view, ME, self.now);
+        let all = Watched::of(state, &self.view, self.now, self.view.of_hosts(state).collect(), some.watch.clone());
+        let settings = state.settings();
+        for (host, observed, resting) in some.with_rests().filter(|(.., resting)| resting.is_some()) {
+            assert_eq!(resting, VerdictInput::new(&all, &settings, host, observed).verdict());
+        }
+        let (due, outage) = (some.changed_votes(ME), some.outage());
+        assert_eq!((&due, outage), (&all.changed_votes(ME), all.outage()));
+        self.watchlist.rest(&some, ME, &due);
+        self.view.outage = outage.or(self.view.outage);
+        due
+    }
+
+    /// Returns how many hosts rest.
+    pub(crate) fn resting(&mut self, state: &State) -> usize {
+        self.watchlist.update(state, &self.view, ME, self.now).resting.iter().flatten().count()
     }
 
     /// Returns the number of hosts that it had to judge.
