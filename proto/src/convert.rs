@@ -15,6 +15,7 @@ mod evacuation;
 mod event;
 mod fallback;
 mod fence;
+mod file_locks;
 mod finding;
 mod guest;
 mod guest_event;

@@ -13,6 +13,7 @@ mod disks;
 mod evacuations;
 mod events;
 mod fallbacks;
+mod file_locks;
 mod findings;
 mod guest_notes;
 mod guests;

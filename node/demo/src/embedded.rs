@@ -382,6 +382,7 @@ impl Testbed for Embedded {
                 | FactKind::PowerOn { .. }
                 | FactKind::OffOrdered { .. }
                 | FactKind::Blocklist { .. }
+                | FactKind::LocksReleased { .. }
                 | FactKind::Corrupted { .. }
                 | FactKind::Changed { .. } => {}
             }

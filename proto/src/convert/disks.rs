@@ -14,7 +14,7 @@ use quorumfence_machine::{
 use super::guest::ids;
 use super::servers::bytes_of;
 use super::switches::{names_of, switches};
-use super::{Error, each, list, missing, name, required, sorted, sorted_map, uuid};
+use super::{Error, each, file_locks, list, missing, name, required, sorted, sorted_map, uuid};
 use crate::pb;
 use crate::pb::host_definitions::departure::Comparison as Wire;
 
@@ -24,7 +24,7 @@ fn instance(bytes: Vec<u8>) -> Result<InstanceId, Error> {
 
 impl From<DefinitionReport> for pb::DefinitionReport {
     fn from(
-        DefinitionReport { leftovers, records, stalled_servers, stopped_copies, is_rebooting }: DefinitionReport,
+        DefinitionReport { leftovers, records, stalled_servers, stopped_copies, is_rebooting, file_clients }: DefinitionReport,
     ) -> Self {
         let row = |(id, SnapshotRecords { has_snapshots, names }): (InstanceId, _)| pb::definition_report::Records {
             instance: id.0.into(),
@@ -37,6 +37,7 @@ impl From<DefinitionReport> for pb::DefinitionReport {
             stalled_servers: bytes_of(stalled_servers.0),
             stopped_copies: bytes_of(stopped_copies.0),
             is_rebooting: is_rebooting.0,
+            file_clients: file_locks::rows_of_clients(file_clients.0),
         }
     }
 }
@@ -53,6 +54,7 @@ impl TryFrom<pb::DefinitionReport> for DefinitionReport {
             stalled_servers: Added(ids(message.stalled_servers, "stalled_servers")?),
             stopped_copies: Added(ids(message.stopped_copies, "stopped_copies")?),
             is_rebooting: Added(message.is_rebooting),
+            file_clients: Added(file_locks::clients(message.file_clients, "file_clients")?),
         })
     }
 }
@@ -83,7 +85,9 @@ impl TryFrom<pb::host_definitions::Disks> for RecordedDisks {
 }
 
 impl From<HostDefinitions> for pb::HostDefinitions {
-    fn from(HostDefinitions { host, report, departures, second_copies, reboot_drain }: HostDefinitions) -> Self {
+    fn from(
+        HostDefinitions { host, report, departures, second_copies, reboot_drain, ended_boots }: HostDefinitions,
+    ) -> Self {
         let row = |(id, departure): (InstanceId, Departure)| pb::host_definitions::Departure {
             instance: id.0.into(),
             order: departure.order.0.0,
@@ -102,6 +106,7 @@ impl From<HostDefinitions> for pb::HostDefinitions {
             departures: departures.into_iter().map(row).collect(),
             second_copies: bytes_of(second_copies.0),
             reboot_drain: reboot_drain.0.map(|at| at.0),
+            ended_boots: ended_boots.0.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -128,6 +133,7 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
             departures: sorted_map(departures, "departures")?,
             second_copies: Added(ids(message.second_copies, "second_copies")?),
             reboot_drain: Added(message.reboot_drain.map(LogIndex)),
+            ended_boots: Added(list(message.ended_boots, "ended_boots")?),
         })
     }
 }
@@ -212,6 +218,7 @@ impl From<DiskOrders> for pb::DiskOrders {
             switches,
             migrate_at_reboot,
             is_draining,
+            releases,
         } = orders;
         Self {
             list_digest,
@@ -222,6 +229,7 @@ impl From<DiskOrders> for pb::DiskOrders {
             switches: names_of(switches),
             migrate_at_reboot_ms: migrate_at_reboot.0,
             is_draining,
+            releases: file_locks::rows_of_releases(releases),
         }
     }
 }
@@ -237,6 +245,7 @@ impl TryFrom<pb::DiskOrders> for DiskOrders {
             switches: switches(message.switches, "switches")?,
             migrate_at_reboot: Millis(message.migrate_at_reboot_ms),
             is_draining: message.is_draining,
+            releases: file_locks::releases(message.releases, "releases")?,
             report: required(message.report, "report")?,
         })
     }

@@ -137,11 +137,17 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::incidents::changes());
     changes.extend(super::unfinished::changes());
     changes.extend(super::reactions::changes());
-    changes.extend(super::desired::changes());
+    changes.extend(of_version_7());
+    named(changes, change_name)
+}
+
+fn of_version_7() -> Vec<Change> {
+    let mut changes = Vec::from(super::desired::changes());
     changes.extend(super::disks::changes());
     changes.extend(super::switches::changes());
     changes.extend(super::mass_failures::changes());
-    named(changes, change_name)
+    changes.extend(super::file_locks::changes());
+    changes
 }
 
 fn of_version_5() -> Vec<Change> {

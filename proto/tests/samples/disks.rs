@@ -57,6 +57,7 @@ pub(super) fn records(earlier: &[Record]) -> [Record; 4] {
             departures: departures.collect(),
             second_copies: Added::default(),
             reboot_drain: Added::default(),
+            ended_boots: Added::default(),
         }),
         Record::SegmentDefinitions(segment.clone()),
         Record::Event(EventRecord { event, ..envelope.clone() }),

@@ -116,6 +116,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::disks::records(&records));
     records.extend(super::switches::records(&records));
     records.extend(super::mass_failures::records(&records));
+    records.extend(super::file_locks::records());
     named(records, record_name)
 }
 

@@ -22,7 +22,8 @@ pub(super) fn changes() -> Vec<Change> {
 /// `earlier` lends an event its envelope.
 pub(super) fn records(earlier: &[Record]) -> Vec<Record> {
     let row = SegmentSwitches {
-        on: RecoverySwitch::ALL.iter().copied().collect(),
+        // The sample of file locks has the other one.
+        on: RecoverySwitch::ALL.iter().copied().filter(|switch| *switch != RecoverySwitch::ReleaseFileLocks).collect(),
         ..SegmentSwitches::none(Segment::default().id)
     };
     let envelope = earlier.iter().find_map(|record| if let Record::Event(row) = record { Some(row) } else { None });
@@ -36,6 +37,7 @@ pub(super) fn records(earlier: &[Record]) -> Vec<Record> {
         departures: [].into(),
         second_copies: servers(3),
         reboot_drain: Default::default(),
+        ended_boots: Added::default(),
     };
     vec![
         Record::SegmentSwitches(row),

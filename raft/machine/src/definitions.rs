@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::added::Added;
+use crate::file_locks::{EndedBoot, FileClients};
 use crate::id::{HostId, InstanceId, SegmentId};
 use crate::token::{LogIndex, Token};
 
@@ -76,6 +77,9 @@ pub struct DefinitionReport {
     /// The host is rebooting, and waits for its guests to be migrated.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub is_rebooting: Added<bool>,
+    /// How file servers know this boot, if its segment releases file locks.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub file_clients: Added<FileClients>,
 }
 
 /// libvirt's records of one guest's snapshots and checkpoints.
@@ -100,6 +104,8 @@ pub struct HostDefinitions {
     pub second_copies: Added<BTreeSet<InstanceId>>,
     /// The entry that began the drain for its reboot, while its agent reports that reboot.
     pub reboot_drain: Added<Option<LogIndex>>,
+    /// Its last boots whose file locks are to be released, oldest first.
+    pub ended_boots: Added<Vec<EndedBoot>>,
 }
 
 /// A guest that was ordered to start on another host than the one on which it ran.

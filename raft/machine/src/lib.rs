@@ -71,6 +71,7 @@ mod device;
 mod drill;
 mod event;
 mod fallback;
+pub mod file_locks;
 mod findings;
 mod guest;
 mod id;

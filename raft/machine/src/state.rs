@@ -16,6 +16,7 @@ mod digest;
 mod facts;
 pub(crate) mod fallback;
 pub(crate) mod fence;
+mod file_locks;
 mod findings;
 pub(crate) mod guest;
 mod host;

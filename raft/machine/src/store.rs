@@ -221,7 +221,7 @@ impl GuestFile {
     }
 
     /// Returns the mount point in a `mount` such as `nas:/vm on /srv/vm`, or `/` if there is none.
-    fn mount_point(&self) -> &str {
+    pub(crate) fn mount_point(&self) -> &str {
         // The export and the mount point may both contain " on ", so each place is tried.
         for (at, separator) in self.mount.match_indices(" on ") {
             let candidate = &self.mount[at + separator.len()..];

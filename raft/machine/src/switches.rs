@@ -32,6 +32,8 @@ pub enum RecoverySwitch {
     OwnRestartAttempts,
     /// Agents check every guest through its QEMU guest agent.
     CheckAllInstances,
+    /// The locks of an ended boot on NFS 4 and CephFS are released at once.
+    ReleaseFileLocks,
 }
 
 impl RecoverySwitch {
@@ -42,6 +44,7 @@ impl RecoverySwitch {
         Self::RestartInstancesInErrorState,
         Self::OwnRestartAttempts,
         Self::CheckAllInstances,
+        Self::ReleaseFileLocks,
     ];
 
     /// Returns its name among a segment's rules.
@@ -52,6 +55,7 @@ impl RecoverySwitch {
             Self::RestartInstancesInErrorState => "restart_instances_in_error_state",
             Self::OwnRestartAttempts => "own_restart_attempts",
             Self::CheckAllInstances => "check_all_instances",
+            Self::ReleaseFileLocks => "release_file_locks",
         }
     }
 
@@ -62,7 +66,7 @@ impl RecoverySwitch {
 
     /// Returns whether a segment of libvirt guests has no use for it.
     pub fn is_only_for_nova(self) -> bool {
-        ![Self::RestartStalledInstances, Self::CheckAllInstances].contains(&self)
+        ![Self::RestartStalledInstances, Self::CheckAllInstances, Self::ReleaseFileLocks].contains(&self)
     }
 }
 

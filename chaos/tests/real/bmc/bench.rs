@@ -76,6 +76,7 @@ impl BmcBench {
             | FactKind::Started { .. }
             | FactKind::Ended { .. }
             | FactKind::Blocklist { .. }
+            | FactKind::LocksReleased { .. }
             | FactKind::Corrupted { .. }
             | FactKind::Changed { .. } => None,
         };

@@ -17,6 +17,7 @@ SWITCHES = (
     "restart_instances_in_error_state",
     "own_restart_attempts",
     "check_all_instances",
+    "release_file_locks",
 )
 
 

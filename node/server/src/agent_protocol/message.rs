@@ -298,6 +298,7 @@ mod tests {
             left_out: 6,
             hosts: vec![Arc::new(HostDisks { host: host.clone(), guests })],
         };
+        use quorumfence_machine::file_locks::FileClient;
         let orders = DiskOrders {
             switches: [quorumfence_machine::switches::RecoverySwitch::StayInSegment].into(),
             list_digest: 5,
@@ -306,6 +307,8 @@ mod tests {
             moves_snapshots: true,
             migrate_at_reboot: Millis(60_000),
             is_draining: true,
+            releases: [(BootId([2; 16]), FileClient::CephFs { fsid: "a".into(), session: 7.try_into().unwrap() })]
+                .into(),
             report,
         };
         for message in [

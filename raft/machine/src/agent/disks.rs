@@ -12,8 +12,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::definitions::DefinitionReport;
+use crate::file_locks::FileClient;
 use crate::guest::{GuestFile, Placement};
-use crate::id::{HostId, InstanceId, SegmentId};
+use crate::id::{BootId, HostId, InstanceId, SegmentId};
 use crate::state::fingerprint;
 use crate::switches::RecoverySwitch;
 use crate::time::Millis;
@@ -130,4 +131,6 @@ pub struct DiskOrders {
     pub migrate_at_reboot: Millis,
     /// Whether a drain of the host is open.
     pub is_draining: bool,
+    /// The clients of file servers that the agent is to release, each with its boot.
+    pub releases: BTreeSet<(BootId, FileClient)>,
 }

@@ -48,6 +48,7 @@ operations! {
     RemoveMember = "member remove", Controller;
     ReplaceMember = "member replace", Controller;
     SetSegment = "segment set", Segment;
+    SetRecovery = "segment recovery", Segment;
     CancelFence = "fence cancel", Host;
     ConfirmDead = "host confirm-dead", Host;
     Drain = "host drain", Host;

@@ -43,7 +43,7 @@ pub fn survival(state: &State, assessment: &Assessment) -> Vec<Survival> {
     }
     let mut all = vec![protection(state, assessment, &sites)];
     for failure in HostFailure::ALL {
-        all.push(host_failure(assessment, failure, &sites));
+        all.push(host_failure(state, assessment, failure, &sites));
     }
     all.extend([partial_failure(&sites), controller_failure(state), notifications(state)]);
     all
@@ -70,7 +70,7 @@ fn protection(state: &State, assessment: &Assessment, sites: &[SegmentHosts<'_>]
     Survival { event: "Protected guests", is_covered, outcome, offers }
 }
 
-fn host_failure(assessment: &Assessment, failure: HostFailure, sites: &[SegmentHosts<'_>]) -> Survival {
+fn host_failure(state: &State, assessment: &Assessment, failure: HostFailure, sites: &[SegmentHosts<'_>]) -> Survival {
     // A site without protected guests learns at least whether its hosts would be fenced.
     let forecasts: Vec<(String, &Forecast)> = if assessment.guests.is_empty() {
         assessment.hosts.iter().map(|(host, forecast)| (host.to_string(), forecast)).collect()
@@ -110,7 +110,10 @@ fn host_failure(assessment: &Assessment, failure: HostFailure, sites: &[SegmentH
         outcome = format!("{}. The others are {verb} after about {time}", outcome.trim_end_matches('.'));
     }
     let (event, offers) = match failure {
-        HostFailure::PowerLoss => ("A host goes off, and its BMC answers", Vec::new()),
+        HostFailure::PowerLoss => {
+            let offers = sites.iter().filter_map(|site| offers::release_file_locks(state, site));
+            ("A host goes off, and its BMC answers", offers.collect())
+        }
         HostFailure::Hang if longest > QUICK => ("A host hangs", sites.iter().flat_map(offers::for_hangs).collect()),
         HostFailure::Hang => ("A host hangs", Vec::new()),
         HostFailure::Dark => {

@@ -87,6 +87,7 @@ impl State {
             switches: self.segment_of(name).map(|segment| self.switches_of(&segment.id)).unwrap_or_default(),
             migrate_at_reboot: self.reboot_migration_time(name),
             is_draining: self.host(name).and_then(Host::open_relocation).is_some_and(|open| open.kind.is_drain()),
+            releases: self.releases_for(name),
         }
     }
 

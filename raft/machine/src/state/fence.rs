@@ -279,7 +279,7 @@ pub(super) fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof,
     let Some(fence) = state.fences.get_mut(&token) else { return Vec::new() };
     fence.stage = Stage::Proven { at, proof: proof.clone() };
     fence.executor = None;
-    let name = fence.host.clone();
+    let (name, boot) = (fence.host.clone(), fence.boot);
     if let Some(host) = state.hosts.get_mut(&name) {
         host.state = HostState::Fenced { token };
         fence.control.proven = proven;
@@ -296,6 +296,7 @@ pub(super) fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof,
             agent.end_all_boots();
         }
     }
+    super::file_locks::fence_proven(state, &name, boot, &proof);
     let mut events = recovery::open(state, at, &name, token);
     events.push(Event::HostFenced { host: name, token, proof });
     events

@@ -119,6 +119,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     {
         discount_departed_guests(state, before, &mut facts);
         guest::storage::record_dead_sessions(state, before);
+        super::file_locks::host_rebooted(state, name, before.boot);
     }
     let host = host_mut(state, name)?;
     host.agent = Some(facts);

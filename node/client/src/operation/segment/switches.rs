@@ -81,6 +81,9 @@ pub(super) fn describe(patch: &SwitchPatch, segment: &Segment) -> String {
     if patch.migrate_at_reboot > Some(Millis::ZERO) {
         text += "; 'quorumfence doctor', run as root on a host, tests that host's connections for them";
     }
+    if patch.on.contains(&RecoverySwitch::ReleaseFileLocks) {
+        text += "; 'quorumfence doctor' names each host that is not prepared for the release of its locks";
+    }
     if patch.on.contains(&RecoverySwitch::StayInSegment) && segment.platform == Platform::NovaSharedDisks {
         text += "; Nova still chooses among all hosts for a server that takes a disk of its host along, because the \
                  only call that keeps that disk would skip the scheduler's filters for a named host";

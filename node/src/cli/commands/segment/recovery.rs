@@ -70,6 +70,10 @@ struct Handling {
     #[arg(long, value_name = "BOOL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     check_all_instances: Option<bool>,
+    /// Release a dead host's locks on NFS 4 and CephFS at once. The hosts must be prepared for that.
+    #[arg(long, value_name = "BOOL")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    release_file_locks: Option<bool>,
     /// Nova: recover servers only on hosts of this segment. The scheduler's filters still apply.
     #[arg(long, value_name = "BOOL")]
     #[serde(skip_serializing_if = "Option::is_none")]

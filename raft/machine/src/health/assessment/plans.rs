@@ -26,9 +26,6 @@ use crate::token::LogIndex;
 /// From the order until a guest's process runs.
 const START_TIME: Millis = Millis(2000);
 
-/// How long a dead host's lock can last on NFS 4.
-const NFS_LOCK_TIME: Millis = Millis(90_000);
-
 /// The plan of each protected guest that runs.
 #[derive(Debug, Clone, Default)]
 pub struct LossPlans {
@@ -135,7 +132,9 @@ fn record(state: &State, planner: &Planner<'_>, layout: &Layout, mut guests: Vec
             Some(target) => {
                 // A target starts only so many guests at a time, those of high priority first.
                 let earlier = starts.entry(&target.id).or_default();
-                let time = START_TIME.times(1 + *earlier / starts_max) + waits.of(guest.id) + lock_time(guest);
+                let time = START_TIME.times(1 + *earlier / starts_max)
+                    + waits.of(guest.id)
+                    + state.lock_time(guest, &target.id);
                 *earlier += 1;
                 plans.targets.insert(target.id.clone());
                 check_storage(state, planner.segment, guest, target)
@@ -197,12 +196,6 @@ impl<'a> StartWaits<'a> {
         self.known.insert(guest, longest);
         longest
     }
-}
-
-/// Returns how long the dead host's lock on a guest's disks can last.
-fn lock_time(guest: &Instance) -> Millis {
-    let is_on_nfs = guest.details.iter().flat_map(|details| &details.files).any(|file| file.mount.contains(":/"));
-    if is_on_nfs { NFS_LOCK_TIME } else { Millis::ZERO }
 }
 
 fn stays(guest: &Instance, segment: &Segment, why: &Obstacle) -> Finding {

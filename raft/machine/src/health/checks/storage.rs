@@ -1,6 +1,6 @@
 //! Checks that the hosts of a segment reach the same storage. The forecast says whether a guest has a target left.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::health::losses::hosts_by_segment;
 use crate::health::protection::Code;
@@ -9,6 +9,7 @@ use crate::names::named;
 use crate::segment::Segment;
 use crate::state::{Host, State, pinned, store_needs};
 use crate::store::{HeartbeatSetting, Store, StoreNeed, StoreReading, StoreStatus};
+use crate::switches::RecoverySwitch;
 use crate::version::Version;
 
 pub(super) fn check(state: &State, findings: &mut Findings) {
@@ -29,6 +30,9 @@ pub(super) fn check(state: &State, findings: &mut Findings) {
             if segment.platform.is_nova() {
                 report.stores.iter().for_each(|(store, reading)| check_ceph_of_nova(host, store, reading, findings));
             }
+            if state.is_switched_on(&host.id, RecoverySwitch::ReleaseFileLocks) {
+                check_file_clients(state, segment, host, findings);
+            }
             for (place, link) in &report.shared_links {
                 check_shared_link(segment, host, place, link, findings);
             }
@@ -36,6 +40,29 @@ pub(super) fn check(state: &State, findings: &mut Findings) {
         if let Some(finding) = unshared_heartbeats(segment, &hosts) {
             findings.push(finding);
         }
+    }
+}
+
+/// Finds a mount with guests' disks whose locks would outlast the host, although its segment has opted in.
+fn check_file_clients(state: &State, segment: &Segment, host: &Host, findings: &mut Findings) {
+    let guests = state.instances_of(&host.id).filter(|guest| guest.ha_enabled);
+    let mut mounts =
+        BTreeSet::from_iter(guests.flat_map(|guest| guest.locked_files(host)).map(|(file, _)| &file.mount));
+    if segment.platform.is_nova() {
+        // The files of Nova's servers are not known.
+        mounts.extend(state.definitions_on(&host.id).into_iter().flat_map(|row| row.report.file_clients.keys()));
+    }
+    let mut problems = Vec::new();
+    for mount in mounts {
+        match state.file_client(&host.id, mount) {
+            Some(Ok(_)) => {}
+            Some(Err(why)) => problems.push(format!("For '{mount}', {why}.")),
+            None => problems.push(format!("Its agent has reported no client of NFS 4 or CephFS for '{mount}'.")),
+        }
+    }
+    if !problems.is_empty() {
+        let text = format!("the file locks of {} would not be released", host.id);
+        findings.push(Finding::hint(Code::LocksNotReleased, host, text).detail(&problems.join(" ")));
     }
 }
 

@@ -282,6 +282,8 @@ codes! {
         "If it loses its power, guests stay down until a person acts.";
     CannotMigrate = "cannot_migrate", Host, "",
         "Guests that cannot migrate are down while their host reboots.";
+    LocksNotReleased = "locks_not_released", Host, "hosts have file locks that would not be released",
+        "If it dies, its guests on that mount wait a minute or more for their disks.";
 }
 
 impl Code {

@@ -5,8 +5,9 @@ use crate::device::Driver;
 use crate::fallback::ceph_identity;
 use crate::health::{Advice, Operation as Op, Remedy, Subject};
 use crate::reaction::PartialFailure;
-use crate::state::Host;
+use crate::state::{Host, State};
 use crate::store::{HeartbeatSetting, Store};
+use crate::switches::RecoverySwitch;
 
 impl SegmentHosts<'_> {
     fn offer(&self, pattern: &'static str, remedy: Remedy) -> Advice {
@@ -61,6 +62,18 @@ pub(super) fn protect_all(site: &SegmentHosts<'_>) -> Option<Advice> {
         return None;
     }
     Some(site.offer("Protect all of them, also future ones, with {}.", Op::SetSegment.with("--protect-all on")))
+}
+
+pub(super) fn release_file_locks(state: &State, site: &SegmentHosts<'_>) -> Option<Advice> {
+    let waits_for_locks =
+        |host: &&Host| state.instances_of(&host.id).any(|guest| guest.locked_files(host).next().is_some());
+    let is_on = state.switches_of(&site.segment.id).contains(&RecoverySwitch::ReleaseFileLocks);
+    if is_on || !site.hosts.iter().any(waits_for_locks) {
+        return None;
+    }
+    let pattern = "Guests on NFS and CephFS wait a minute or more for the dead host's locks. To release those at once, \
+                   prepare the hosts as /usr/share/doc/quorumfence/deploy/docs/guests/storage.md shows, and run {}.";
+    Some(site.offer(pattern, Op::SetRecovery.with("--release-file-locks true")))
 }
 
 pub(super) fn for_hangs(site: &SegmentHosts<'_>) -> Vec<Advice> {

@@ -43,6 +43,8 @@ pub(in crate::state) enum Group {
     /// The host's definition of this guest shows that its record was stale.
     Stale(InstanceId),
     AnyStale,
+    /// This host is to release file locks of one of its boots.
+    ReleasedBy(HostId),
 }
 
 impl Grouped<Group> for HostDefinitions {
@@ -53,6 +55,8 @@ impl Grouped<Group> for HostDefinitions {
         if !stale.is_empty() {
             groups.push(Group::AnyStale);
         }
+        let helpers = BTreeSet::from_iter(self.ended_boots.iter().flat_map(|ended| &ended.helpers));
+        groups.extend(helpers.into_iter().cloned().map(Group::ReleasedBy));
         groups.into_iter().chain(stale)
     }
 }
@@ -191,6 +195,7 @@ impl State {
             departures: BTreeMap::new(),
             second_copies: Added::default(),
             reboot_drain: Added(None),
+            ended_boots: Added::default(),
         };
         let mut row = self.definitions.get(host).unwrap_or(&empty).clone();
         edit(&mut row);

@@ -4,6 +4,7 @@ mod check_timing;
 pub(super) mod desired;
 mod disks;
 mod drain;
+mod file_locks;
 mod offline;
 mod protect_all;
 mod record;
