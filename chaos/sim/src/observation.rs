@@ -140,6 +140,8 @@ pub enum HostFact {
     Monitored,
     /// Ceph begins or ceases to refuse it.
     Blocklist { is_listed: bool },
+    /// Its release of a boot's file locks has arrived. `living` is the host that still runs that boot.
+    ReleasedLocks { living: Option<HostId> },
     /// It has begun a slow boot, which lasts until its agent starts.
     Booting,
     /// Its agent started.
@@ -161,6 +163,8 @@ impl HostFact {
             Self::Monitored => write!(f, "{host} has monitors"),
             Self::Blocklist { is_listed: true } => write!(f, "Ceph refuses {host}"),
             Self::Blocklist { is_listed: false } => write!(f, "Ceph accepts {host} again"),
+            Self::ReleasedLocks { living: None } => write!(f, "{host} releases the file locks of an ended boot"),
+            Self::ReleasedLocks { living: Some(living) } => write!(f, "{host} releases the file locks of {living}"),
             Self::Booting => write!(f, "{host} is booting"),
             Self::AgentStarted => write!(f, "the agent of {host} starts"),
             Self::StopAnnounced { kind, acknowledged } => {

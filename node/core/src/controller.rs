@@ -377,8 +377,11 @@ impl<E: Environment> Shared<E> {
             *followed = record.sequence;
             let message = record.message();
             let EventRecord { at, event, .. } = record;
-            self.replica.read(|state| self.local().forget(state, &event));
-            self.local().hasten(&event);
+            self.replica.read(|state| {
+                let mut local = self.local();
+                local.forget(state, &event);
+                local.hasten(state, &event);
+            });
             // Only the leader measures detection time: a follower may apply the entry much later.
             if let Event::HostLost { host, .. } = &event
                 && self.local().view.leading.is_some()

@@ -22,8 +22,8 @@ pub use self::fallbacks::{
 };
 pub use self::guests::{GuestControl, MigrationPlan, Operation, StartPlan};
 pub use self::monitors::{
-    GuestProbe, HeartbeatDirectory, ImageClient, StartChecker, StateReader, StateReading, StorageAccess, UnitControl,
-    UnitGroup, UnitStatus,
+    ClientCheck, GuestProbe, HeartbeatDirectory, ImageClient, StartChecker, StateReader, StateReading, StorageAccess,
+    UnitControl, UnitGroup, UnitStatus,
 };
 use crate::secret::Secret;
 

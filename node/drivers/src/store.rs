@@ -5,6 +5,7 @@
 
 pub mod ceph;
 mod device;
+mod file_clients;
 mod folder;
 mod server;
 
@@ -16,13 +17,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
-use quorumfence_machine::{HeartbeatStore, HostId, NetworkDisk, Store, StoreNeed, StoreReading, StoreStatus};
+use quorumfence_machine::file_locks::FileClient;
+use quorumfence_machine::{BootId, HeartbeatStore, HostId, NetworkDisk, Store, StoreNeed, StoreReading, StoreStatus};
 
 use self::ceph::addresses::{self, AddressKind};
 use self::ceph::{Connection, Keys, PoolCheck, RadosHeartbeats};
+use self::file_clients::FileServers;
 use crate::hypervisor::mounts::Mounts;
 use crate::monitor::heartbeat_files::HeartbeatFiles;
-use crate::order::{HeartbeatDirectory, ImageClient, StartPlan, StorageAccess};
+use crate::order::{ClientCheck, HeartbeatDirectory, ImageClient, StartPlan, StorageAccess};
 use crate::single_flight::{SingleFlight, lock};
 
 /// A store that takes longer for one request does not answer.
@@ -43,11 +46,18 @@ pub struct Stores {
     calls: SingleFlight<Store, StoreReading>,
     stamps: SingleFlight<String, Result<u64, String>>,
     pools: Mutex<BTreeMap<Store, Arc<PoolCheck>>>,
+    file_servers: FileServers,
 }
 
 impl Stores {
     pub(crate) fn new(keys: Arc<dyn Keys>) -> Self {
-        Self { keys, calls: SingleFlight::default(), stamps: SingleFlight::default(), pools: Mutex::default() }
+        Self {
+            keys,
+            calls: SingleFlight::default(),
+            stamps: SingleFlight::default(),
+            pools: Mutex::default(),
+            file_servers: FileServers::default(),
+        }
     }
 
     /// Checks each store anew. Returns the connections to those that are Ceph pools, or why the guest must not run here.
@@ -157,6 +167,19 @@ impl StorageAccess for Stores {
             Ok(connections) => unlock(connections, disks, dead_clients).await,
             Err(why) => tracing::warn!("cannot remove a dead host's locks, because this host {why}"),
         }
+    }
+
+    fn file_mounts(&self) -> BTreeSet<String> {
+        let mounts = Mounts::read().unwrap_or_default();
+        mounts.of_file_servers().map(|mount| format!("{} {}", mount.device(), mount.name())).collect()
+    }
+
+    async fn file_clients(&self, boot: BootId) -> Option<BTreeMap<String, ClientCheck>> {
+        self.file_servers.check(boot).await
+    }
+
+    async fn release_client(&self, boot: BootId, client: &FileClient) -> Result<(), String> {
+        file_clients::release(boot, client).await
     }
 
     fn retain(&self, stores: &BTreeSet<Store>) {

@@ -23,6 +23,8 @@ pub enum PlacementDeed {
     FailureDomain(LabelText),
     /// `segment set --migrate-at-reboot`.
     MigrateAtReboot(Millis),
+    /// `segment recovery --release-file-locks true`.
+    ReleaseFileLocks,
 }
 
 /// What a rule asks for.
@@ -51,6 +53,7 @@ impl PlacementDeed {
             ["segment", "restores-after", time] => duration(time).map(Self::RestoreAfter),
             ["segment", "failure-domain", key] => key.parse().ok().map(Self::FailureDomain),
             ["segment", "migrates-at-reboot", time] => duration(time).map(Self::MigrateAtReboot),
+            ["segment", "releases-file-locks"] => Some(Self::ReleaseFileLocks),
             _ => None,
         }
     }
@@ -86,6 +89,7 @@ impl fmt::Display for PlacementDeed {
             Self::RestoreAfter(time) => write!(f, "segment restores-after {}", Time(*time)),
             Self::FailureDomain(key) => write!(f, "segment failure-domain {key}"),
             Self::MigrateAtReboot(time) => write!(f, "segment migrates-at-reboot {}", Time(*time)),
+            Self::ReleaseFileLocks => f.write_str("segment releases-file-locks"),
         }
     }
 }

@@ -226,6 +226,7 @@ impl HealthyHosts {
                 host.grace = (is_up && *acknowledged >= voters).then_some((at, "it announced a stop"));
             }
             HostFact::Blocklist { .. }
+            | HostFact::ReleasedLocks { .. }
             | HostFact::Booting
             | HostFact::WrongOutlet { .. }
             | HostFact::OnSent { .. }

@@ -10,7 +10,7 @@ use super::committed::Committed;
 use super::healthy_hosts::HealthyHosts;
 use super::resets::Resets;
 use super::restarts::Restarts;
-use crate::observation::{GuestChange, Observation, Seen};
+use crate::observation::{GuestChange, HostFact, Observation, Seen};
 
 /// Checks S10 whenever the cluster stops a copy of a defined guest. A returning host that keeps a copy counts as a check too.
 #[derive(Debug, Default)]
@@ -61,6 +61,11 @@ impl Promise for NoNeedlessOutage {
             self.cut_off.remove(&(*instance, host.clone()));
         } else if let Seen::Ended { instance, host } = &observation.seen {
             self.copies.remove(&(*instance, host.clone()));
+        } else if let Seen::Host { host, fact: HostFact::ReleasedLocks { living } } = &observation.seen {
+            self.judged += 1;
+            if let Some(living) = living {
+                return Err(format!("{host} releases the file locks of {living}, which still runs"));
+            }
         } else if let Seen::PowerOn { host, .. } = &observation.seen {
             self.returning.insert(host.clone());
         } else if let Seen::Changed {

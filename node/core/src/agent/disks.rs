@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use quorumfence_drivers::order::{GuestControl, Operation};
 use quorumfence_machine::definitions::DefinitionReport;
+use quorumfence_machine::file_locks::FileClients;
 use quorumfence_machine::switches::RecoverySwitch;
 use quorumfence_machine::{
     ControllerId, DiskList, DiskOrders, DiskQuestion, DiskWriter, InstanceId, Location, LogIndex, Millis, Outcome,
@@ -33,11 +34,14 @@ const PAUSE_FOR_EACH_GUEST: Millis = Millis(15);
 /// Timeout for setting one leftover aside.
 const DEADLINE: Duration = Duration::from_secs(10);
 
+/// Orders, with the entry that they reflect and the controller that has sent them.
+type SentOrders = (LogIndex, ControllerId, Arc<DiskOrders>);
+
 /// What the agent's loops share about disks.
 #[derive(Debug)]
 pub(crate) struct Disks {
-    /// The newest orders, with the entry that they reflect and the controller that has sent them.
-    orders: watch::Sender<Option<(LogIndex, ControllerId, Arc<DiskOrders>)>>,
+    /// The newest orders.
+    orders: watch::Sender<Option<SentOrders>>,
     /// The newest list that has arrived.
     list: watch::Sender<Option<Arc<DiskList>>>,
     /// A new inventory. One follows each change of the custody.
@@ -48,6 +52,8 @@ pub(crate) struct Disks {
     stopped_copies: watch::Sender<BTreeSet<InstanceId>>,
     /// The host is rebooting, and the log is to drain it.
     is_rebooting: AtomicBool,
+    /// How file servers know this boot; `None` until that is first checked.
+    file_clients: watch::Sender<Option<FileClients>>,
 }
 
 impl Disks {
@@ -61,6 +67,7 @@ impl Disks {
             last_question: AtomicU64::new(now.0.saturating_mul(1000)),
             stopped_copies: watch::Sender::default(),
             is_rebooting: AtomicBool::new(false),
+            file_clients: watch::Sender::default(),
         }
     }
 
@@ -101,6 +108,19 @@ impl Disks {
     pub(crate) fn note_reboot(&self) {
         self.is_rebooting.store(true, Ordering::SeqCst);
         self.changed.notify_one();
+    }
+
+    /// Has the log told how file servers know this boot.
+    pub(crate) fn set_file_clients(&self, clients: FileClients) {
+        let before = self.file_clients.send_replace(Some(clients));
+        if before != *self.file_clients.borrow() {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Returns a receiver that wakes when the orders change.
+    pub(crate) fn order_updates(&self) -> watch::Receiver<Option<SentOrders>> {
+        self.orders.subscribe()
     }
 
     /// Returns the newest orders.
@@ -236,6 +256,9 @@ fn report<E: AgentEnvironment>(
     shared.disks.stopped_copies.send_modify(|servers| servers.retain(|id| !orders.report.stopped_copies.contains(id)));
     let mut present = present_report(shared).unwrap_or_else(|| orders.report.clone());
     *present.is_rebooting = shared.disks.is_rebooting.load(Ordering::SeqCst);
+    // An agent that has just restarted leaves the clients in the log, in case its host dies before they are checked.
+    *present.file_clients =
+        shared.disks.file_clients.borrow().clone().unwrap_or_else(|| orders.report.file_clients.0.clone());
     if present == orders.report {
         progress.report = None;
         return true;

@@ -5,6 +5,7 @@
 mod ceph_clients;
 mod disk_watch;
 mod feeder;
+mod file_locks;
 pub(super) mod guests;
 mod locks;
 mod services;
@@ -121,6 +122,8 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
         loops.push(stores::stop_cut_off_guests(&shared).boxed());
         loops.push(ceph_clients::run(&shared, &**access).boxed());
         loops.push(locks::run(&shared, &**access).boxed());
+        loops.push(file_locks::check_clients(&shared, &**access).boxed());
+        loops.push(file_locks::release(&shared, &**access).boxed());
         loops.push(disk_watch::run(&shared, &**access).boxed());
         loops.push(storage::follow_segment(&shared, &**access).boxed());
         loops.extend(directories.iter().map(|directory| storage::watch_link(&shared, &**directory).boxed()));

@@ -325,11 +325,15 @@ impl LocalState {
         self.settled.remove(host);
     }
 
-    /// Tells an agent at once that a failed guest is to be restarted.
-    pub(crate) fn hasten(&self, event: &Event) {
-        if let Event::InstanceChanged { host, what: GuestEvent::Requested(action), .. } = event
-            && let Some(session) = self.sessions.get(host).filter(|_| action.is_remedy())
-        {
+    /// Tells agents at once that a failed guest is to be restarted, or that file locks are to be released.
+    pub(crate) fn hasten(&self, state: &State, event: &Event) {
+        let mut hosts = Vec::new();
+        if let Event::InstanceChanged { host, what: GuestEvent::Requested(action), .. } = event {
+            hosts.extend(action.is_remedy().then_some(host));
+        } else if let Event::HostFenced { host, .. } = event {
+            hosts.extend(state.lock_helpers(host));
+        }
+        for session in hosts.into_iter().filter_map(|host| self.sessions.get(host)) {
             drop(session.outbound.try_send(OutboundMessage::RepeatAck));
         }
     }

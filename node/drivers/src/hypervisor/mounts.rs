@@ -48,6 +48,8 @@ pub(crate) struct Mount {
     /// The address of that server.
     pub(crate) server: Option<IpAddr>,
     pub(crate) is_read_only: bool,
+    /// Its options and those of its file system, with commas between them.
+    options: String,
 }
 
 impl Mounts {
@@ -69,6 +71,15 @@ impl Mounts {
 
     pub(crate) fn points_in_ceph(&self) -> impl Iterator<Item = String> {
         self.0.iter().filter(|mount| mount.is_in_ceph).map(|mount| mount.point.to_string_lossy().into())
+    }
+
+    /// Returns the mounts of NFS and CephFS whose server is another machine.
+    pub(crate) fn of_file_servers(&self) -> impl Iterator<Item = &Mount> {
+        self.0.iter().filter(|mount| match mount.kind.as_str() {
+            "nfs" | "nfs4" => mount.is_remote,
+            "ceph" | "fuse.ceph-fuse" => mount.is_offered,
+            _ => false,
+        })
     }
 
     /// Returns where a path leads.
@@ -172,7 +183,25 @@ impl Mount {
             point: point.into(),
             export,
             kind,
+            options,
         })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn point(&self) -> &Path {
+        &self.point
+    }
+
+    /// Returns the number of its file system, which a new mount of the same export need not have.
+    pub(crate) fn device(&self) -> &str {
+        &self.origin.0
+    }
+
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
+        self.options.split(',').find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
     }
 
     pub(crate) fn is_local(&self) -> bool {

@@ -42,6 +42,13 @@ pub enum FactKind {
         /// Whether it does now.
         is_listed: bool,
     },
+    /// A file server dropped a client and its locks.
+    LocksReleased {
+        /// The host that told it to.
+        by: HostId,
+        /// The host that still ran the client's boot, if any did.
+        living: Option<HostId>,
+    },
     /// An instance began to run.
     Started {
         /// The instance.
@@ -194,6 +201,8 @@ impl fmt::Display for Fact {
             FactKind::PowerOn { host, boot } => write!(f, "{host} on, boot {boot}"),
             FactKind::Blocklist { host, is_listed: true } => write!(f, "Ceph refuses {host}"),
             FactKind::Blocklist { host, is_listed: false } => write!(f, "Ceph accepts {host} again"),
+            FactKind::LocksReleased { by, living: None } => write!(f, "{by} releases the locks of an ended boot"),
+            FactKind::LocksReleased { by, living: Some(host) } => write!(f, "{by} releases the locks of {host}"),
             FactKind::OffOrdered { host } => write!(f, "off ordered at the BMC of {host}"),
             FactKind::Started { instance, host, token: None } => write!(f, "{instance} runs on {host}"),
             FactKind::Started { instance, host, token: Some(token) } => {

@@ -1,19 +1,22 @@
 //! Simulated drivers for feeders and for Ceph, and the faults of what they act on.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
+use quorumfence_machine::file_locks::FileClient;
 use quorumfence_machine::{
-    HeartbeatStore, HostId, Mailbox, Millis, NetworkDisk, Store, StoreReading, StoreStatus, ceph_identity,
+    BootId, HeartbeatStore, HostId, Mailbox, Millis, NetworkDisk, Store, StoreReading, StoreStatus, ceph_identity,
 };
 use tokio::time::sleep;
 
 use super::Laboratory;
 use super::monitors::MOUNT_RETRY;
 use crate::order::{
-    BmcTimer, HeartbeatDirectory, ImageClient, MailboxContent, Mailboxes, StorageAccess, TimerReading, WatchdogDevice,
+    BmcTimer, ClientCheck, HeartbeatDirectory, ImageClient, MailboxContent, Mailboxes, StorageAccess, TimerReading,
+    WatchdogDevice,
 };
 use crate::store::ceph::BLOCKLISTED;
 
@@ -26,6 +29,9 @@ const WATCHDOG_TIMEOUT: Millis = Millis(10_000);
 
 /// A BMC is busy for this long, and then answers for at least as long.
 const BUSY_TIME: Millis = Millis(8000);
+
+/// Each release of a session arrives this much later than the one before it.
+const RELEASE_DELAY: Millis = Millis(20_000);
 
 /// What a host's further addresses add to its name.
 pub(super) const SECOND_ADDRESS: &str = "-second";
@@ -62,6 +68,12 @@ impl CephSource {
             Self::Floating => FLOATING_ADDRESS,
         }
     }
+}
+
+/// Returns the session that a boot has with the simulated CephFS.
+pub(super) fn session_of(boot: BootId) -> NonZeroU64 {
+    let digest = boot.0.iter().fold(0_u64, |digest, byte| digest.wrapping_mul(257).wrapping_add((*byte).into()));
+    NonZeroU64::new(digest).unwrap_or(NonZeroU64::MAX)
 }
 
 /// Returns the host that has an address.
@@ -312,6 +324,29 @@ impl StorageAccess for LaboratoryCeph {
 
     /// Simulated volumes have no locks.
     async fn remove_locks(&self, _disks: &[NetworkDisk], _dead_clients: &BTreeSet<String>) {}
+
+    async fn file_clients(&self, boot: BootId) -> Option<BTreeMap<String, ClientCheck>> {
+        let client = FileClient::CephFs { fsid: CEPH_FSID.into(), session: session_of(boot) };
+        let check = if self.is_cut_off() {
+            ClientCheck::Unanswered(CEPH_IS_SILENT.into())
+        } else {
+            ClientCheck::Releasable(client)
+        };
+        Some([("fuse.ceph-fuse on /shared".into(), check)].into())
+    }
+
+    /// Like the real server, this one goes by the session alone.
+    async fn release_client(&self, _boot: BootId, client: &FileClient) -> Result<(), String> {
+        let FileClient::CephFs { session, .. } = client else { return Err("there is no NFS server".into()) };
+        if self.is_cut_off() {
+            return Err(CEPH_IS_SILENT.into());
+        }
+        // One helper's release arrives at once, and the others' long after the host may have booted again.
+        let delay = RELEASE_DELAY.times(self.laboratory.world().count_release(*session));
+        sleep(delay.into()).await;
+        self.laboratory.world().evict(&self.host, *session);
+        Ok(())
+    }
 
     fn retain(&self, _stores: &BTreeSet<Store>) {}
 

@@ -33,6 +33,8 @@ pub(super) struct World {
     mailboxes: BTreeMap<Mailbox, bool>,
     /// The hosts that Ceph refuses.
     blocklist: BTreeSet<HostId>,
+    /// How many releases of each session with CephFS were sent.
+    releases: BTreeMap<std::num::NonZeroU64, u64>,
     /// Scheduled events, by time and then by insertion. They run even if the caller has stopped waiting.
     due: BTreeMap<(Millis, u64), Due>,
     orders: u64,

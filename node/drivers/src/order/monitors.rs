@@ -7,9 +7,10 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use quorumfence_machine::file_locks::FileClient;
 use quorumfence_machine::{
-    CanStart, GuestDetails, HeartbeatStore, HostId, InstanceId, NetworkDisk, Pulse, Stamp, StateCopy, StateFileId,
-    Store, StoreReading, UnitFault,
+    BootId, CanStart, GuestDetails, HeartbeatStore, HostId, InstanceId, NetworkDisk, Pulse, Stamp, StateCopy,
+    StateFileId, Store, StoreReading, UnitFault,
 };
 
 /// Checks guests through their guest agents.
@@ -111,6 +112,17 @@ pub struct ImageClient {
     pub needs_no_lock: bool,
 }
 
+/// What a check has found about the client of one mount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ClientCheck {
+    /// Another host could release it.
+    Releasable(FileClient),
+    /// No host could, for this reason.
+    Unusable(String),
+    /// That is not known, for this reason.
+    Unanswered(String),
+}
+
 /// This host's access to the storage of guests.
 #[async_trait]
 pub trait StorageAccess: Debug + Send + Sync {
@@ -141,6 +153,22 @@ pub trait StorageAccess: Debug + Send + Sync {
     /// Removes the locks that some clients hold on RBD images. They are given by their address or their
     /// [`ImageClient::name`], and MUST be proven dead. MUST return in bounded time.
     async fn remove_locks(&self, disks: &[NetworkDisk], dead_clients: &BTreeSet<String>);
+
+    /// Returns a text for each mount of NFS and CephFS. They change when the mounts do. MUST NOT touch the mounts.
+    fn file_mounts(&self) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
+    /// Checks the clients that this boot has on those mounts, and changes nothing. Returns `None` if the mounts are not
+    /// known. MUST return in bounded time.
+    async fn file_clients(&self, _boot: BootId) -> Option<BTreeMap<String, ClientCheck>> {
+        Some(BTreeMap::new())
+    }
+
+    /// Has a file server drop a client and its locks. The boot MUST be proven over. MUST return in bounded time.
+    async fn release_client(&self, _boot: BootId, _client: &FileClient) -> Result<(), String> {
+        Err("this storage driver cannot release file locks".into())
+    }
 
     /// Closes what is kept open for any other stores than these.
     fn retain(&self, stores: &BTreeSet<Store>);

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorumfence_drivers::order::{
-    GuestProbe, HeartbeatDirectory, ImageClient, StateReader, StateReading, StorageAccess, UnitControl, UnitStatus,
+    ClientCheck, GuestProbe, HeartbeatDirectory, ImageClient, StateReader, StateReading, StorageAccess, UnitControl,
+    UnitStatus,
 };
+use quorumfence_machine::file_locks::FileClient;
 use quorumfence_machine::{
-    HeartbeatStore, HostId, InstanceId, NetworkDisk, Pulse, Stamp, StateFileId, Store, StoreReading, StoreStatus,
+    BootId, HeartbeatStore, HostId, InstanceId, NetworkDisk, Pulse, Stamp, StateFileId, Store, StoreReading,
+    StoreStatus,
 };
 
 /// The real drivers give up after about this long.
@@ -130,6 +133,14 @@ impl<D: StorageAccess> StorageAccess for Faulty<D> {
 
     async fn remove_locks(&self, disks: &[NetworkDisk], dead_clients: &BTreeSet<String>) {
         self.driver.remove_locks(disks, dead_clients).await;
+    }
+
+    async fn file_clients(&self, boot: BootId) -> Option<BTreeMap<String, ClientCheck>> {
+        self.answer(self.driver.file_clients(boot), None).await.ok()?
+    }
+
+    async fn release_client(&self, boot: BootId, client: &FileClient) -> Result<(), String> {
+        self.driver.release_client(boot, client).await
     }
 
     fn retain(&self, stores: &BTreeSet<Store>) {

@@ -1,6 +1,6 @@
 //! Operators' commands about placement, as the changes that the command line would ask for.
 
-use quorumfence_machine::switches::{DomainKey, SwitchPatch};
+use quorumfence_machine::switches::{DomainKey, RecoverySwitch, SwitchPatch};
 use quorumfence_machine::{
     Added, Change, HostId, InstanceId, LiveOptions, PlacementChange, PlacementRule, PlanningPatch, PolicyChange,
     RelocationKind, RuleKind, Segment, SegmentPatch, StartOrder,
@@ -32,6 +32,10 @@ impl Sim {
             }
             PlacementDeed::MigrateAtReboot(time) => {
                 let patch = SwitchPatch { migrate_at_reboot: Some(*time), ..SwitchPatch::default() };
+                return Ok(Change::Policy(PolicyChange::Switches { segment: Segment::default().id, patch }));
+            }
+            PlacementDeed::ReleaseFileLocks => {
+                let patch = SwitchPatch { on: [RecoverySwitch::ReleaseFileLocks].into(), ..SwitchPatch::default() };
                 return Ok(Change::Policy(PolicyChange::Switches { segment: Segment::default().id, patch }));
             }
             PlacementDeed::RestoreAfter(time) => {

@@ -254,6 +254,9 @@ pub fn told(fact: FactKind) -> Seen {
         FactKind::Blocklist { host, is_listed } => {
             Seen::Host { host, fact: crate::observation::HostFact::Blocklist { is_listed } }
         }
+        FactKind::LocksReleased { by, living } => {
+            Seen::Host { host: by, fact: crate::observation::HostFact::ReleasedLocks { living } }
+        }
         FactKind::OffOrdered { host } => Seen::OffTaken { host },
         FactKind::Started { instance, host, token } => Seen::Started { instance, host, token },
         FactKind::Ended { instance, host } => Seen::Ended { instance, host },

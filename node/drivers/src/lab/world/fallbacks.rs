@@ -1,11 +1,12 @@
 //! Simulated watchdogs, mailboxes, BMC timers and Ceph's blocklist, for self-fencing, the BMC timer and Ceph fencing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 
 use quorumfence_machine::{HostId, InstanceId, Mailbox, Millis, NetworkDisk, Store};
 
 use super::{Due, World};
-use crate::lab::fallbacks::{CephHabits, SECOND_ADDRESS, host_at};
+use crate::lab::fallbacks::{CephHabits, SECOND_ADDRESS, host_at, session_of};
 use crate::lab::partial::uses_ceph;
 use crate::lab::{FactKind, GuestChange};
 use crate::order::{Domain, TimerReading};
@@ -140,6 +141,18 @@ impl World {
             }
         }
         addresses
+    }
+
+    /// Counts a release of a session with CephFS, and returns how many were sent before it.
+    pub(in crate::lab) fn count_release(&mut self, session: NonZeroU64) -> u64 {
+        let count = self.releases.entry(session).or_default();
+        *count += 1;
+        *count - 1
+    }
+
+    pub(in crate::lab) fn evict(&mut self, by: &HostId, session: NonZeroU64) {
+        let living = self.hosts.iter().find(|(_, machine)| machine.boot.map(session_of) == Some(session));
+        self.note(FactKind::LocksReleased { by: by.clone(), living: living.map(|(host, _)| host.clone()) });
     }
 
     pub(in crate::lab) fn metadata_servers(&self) -> BTreeSet<String> {

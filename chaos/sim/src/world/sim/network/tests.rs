@@ -149,6 +149,7 @@ fn offs(sim: &Sim) -> Vec<HostId> {
             | FactKind::Started { .. }
             | FactKind::Ended { .. }
             | FactKind::Blocklist { .. }
+            | FactKind::LocksReleased { .. }
             | FactKind::Corrupted { .. }
             | FactKind::Changed { .. } => None,
         })
