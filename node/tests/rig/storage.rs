@@ -11,6 +11,7 @@ mod devices;
 mod emulated_host;
 mod feeder;
 mod feeds;
+mod file_locks;
 mod folders;
 mod heartbeats;
 mod nfs;

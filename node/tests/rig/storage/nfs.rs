@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::partial::lose_file_system;
-use super::servers::{IMAGES, emulate_this_test, is_emulated};
+use super::servers::{IMAGES, NfsServer, emulate_this_test, is_emulated};
 use crate::site::{Site, until_within};
 use crate::writer::{file_disk, sh};
 
@@ -12,8 +12,14 @@ use crate::writer::{file_disk, sh};
 /// Even at rest, a site of the tests' build needs most of what QEMU can emulate on two cores. On the real clock, any other
 /// load makes its elections and calls time out. On this clock, a slow or busy machine only makes the test last longer.
 /// The emulated machine then has one CPU, because it does not finish booting with two.
-fn emulate_on_its_own_clock() {
+pub(super) fn emulate_on_its_own_clock() {
     emulate_this_test(&["-icount", "shift=0", "-smp", "1"].map(String::from));
+}
+
+fn mount_default_nfs(site: &Site) {
+    site.nfs(NfsServer::Kernel { lease_seconds: 90 });
+    (1..=3).for_each(|host| site.mount_nfs(host));
+    site.fill_file_system();
 }
 
 #[test]
@@ -23,9 +29,12 @@ fn a_guest_says_that_it_waits_for_a_dead_hosts_nfs_lock_and_starts_when_that_end
         return emulate_on_its_own_clock();
     }
     let site = Site::armed();
-    site.nfs("4.2");
+    mount_default_nfs(&site);
     site.start_writer("db", &file_disk(&format!("{IMAGES}/vms/db")));
     site.says("instance show db", "host1, host3");
+    // Linux's default identity is that of the host's next boot too, so it is never released.
+    site.run("segment recovery demo --release-file-locks true");
+    site.doctor_says("give each boot an NFS identity of its own");
     site.kill(2);
     site.says("status", "db is down: it waits for a lock on its disk");
     // The remedy in the manual.
@@ -51,6 +60,6 @@ fn a_host_whose_qemu_hangs_in_nfs_is_fenced_after_its_working_guest_has_migrated
     }
     let site = Site::armed();
     (1..=3).for_each(|host| site.listen_for_migrations(host));
-    site.nfs("4.2");
+    mount_default_nfs(&site);
     lose_file_system(&site, "2049");
 }

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use quorumfence_node_demo::hosts::ceph::Ceph;
 
-use crate::site::{Site, has};
+use crate::site::{Site, has, until};
 use crate::writer::{raw_disk, sh};
 
 /// Where hosts mount their shared file system.
@@ -21,6 +21,12 @@ const EMULATED: &str = "QUORUMFENCE_TEST_EMULATED";
 
 /// The options of `unshare` with which everything that a script starts ends with it.
 const ENCLOSED: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount-proc"];
+
+#[derive(Clone, Copy)]
+pub(crate) enum NfsServer {
+    Kernel { lease_seconds: u32 },
+    Ganesha,
+}
 
 impl Site {
     /// Starts Ceph, and gives each host the usual key.
@@ -49,28 +55,69 @@ impl Site {
         ceph
     }
 
-    /// The same with NFS of a version such as `4.2`. Only the emulated machine can do this.
-    pub(crate) fn nfs(&self, version: &str) {
-        assert!(is_emulated());
-        let address = self.0.rig().bridge_address();
-        sh(&format!(
-            "modprobe --all nfsd nfsv3 nfsv4; mount -t nfsd nfsd /proc/fs/nfsd; mount -t tmpfs export /srv
-             rpcbind; rpc.statd --no-notify; exportfs -i -o rw,no_root_squash,no_subtree_check,fsid=0 {address}/24:/srv
-             rpc.mountd; echo 10 >/proc/sys/fs/nfs/nlm_grace_period; rpc.nfsd --grace-time 10 4"
-        ));
-        let export = if version == "3" { "/srv" } else { "/" };
-        for host in 1..=3 {
-            // The server tells its clients apart by their host names.
-            let script = format!(
-                "hostname host{host}; mount -t tmpfs state /var/lib/nfs; mkdir /var/lib/nfs/sm /var/lib/nfs/sm.bak {IMAGES}
-                 rpcbind; rpc.statd --no-notify; mount -t nfs -o vers={version} {address}:{export} {IMAGES}"
-            );
-            self.sh(host, &format!("unshare --uts sh -ec '{script}'"));
-        }
-        self.fill_file_system();
+    /// Gives each host Ceph's configuration, and the key with which agents evict sessions.
+    pub(crate) fn let_agents_evict(&self, ceph: &Ceph) {
+        let key = ["auth", "get-or-create", "client.quorumfence-agent", "mon", "allow r", "mds", "allow *"];
+        let (key, config) = (ceph.run("ceph", &key).unwrap(), ceph.config());
+        let script = format!(
+            "mount -t tmpfs ceph /etc/ceph; grep -E '^(.global|fsid|mon_host)' {} >/etc/ceph/ceph.conf
+             echo '{key}' >/etc/ceph/ceph.client.quorumfence-agent.keyring",
+            config.display()
+        );
+        (1..=3).for_each(|host| drop(self.sh(host, &script)));
     }
 
-    fn fill_file_system(&self) {
+    /// Opts in to the release of file locks, and waits until the guest `db` is not forecast to wait for one.
+    pub(crate) fn release_file_locks(&self) {
+        self.run("segment recovery demo --release-file-locks true");
+        until(|| self.forecast_seconds("db"), |seconds| seconds.is_some_and(|seconds| seconds < 30));
+    }
+
+    /// Returns the time that a guest's recovery from a power loss would take.
+    pub(crate) fn forecast_seconds(&self, name: &str) -> Option<u64> {
+        Some(self.show(name)["forecast"]["powerLoss"]["afterMs"].as_u64()? / 1000)
+    }
+
+    /// Starts a server of NFS 4. Only the emulated machine can do this.
+    pub(crate) fn nfs(&self, server: NfsServer) {
+        assert!(is_emulated());
+        let address = self.0.rig().bridge_address();
+        sh(&match server {
+            NfsServer::Kernel { lease_seconds } => format!(
+                "modprobe --all nfsd nfsv4; mount -t nfsd nfsd /proc/fs/nfsd; mount -t tmpfs export /srv
+                 rpcbind; exportfs -i -o rw,no_root_squash,no_subtree_check,fsid=0 {address}/24:/srv; rpc.mountd
+                 echo 10 >/proc/sys/fs/nfs/nlm_grace_period; rpc.nfsd --grace-time 10 --lease-time {lease_seconds} 4"
+            ),
+            // Ganesha cannot export tmpfs, and 120 s is its longest lease.
+            NfsServer::Ganesha => "modprobe --all nfsv4 loop ext4; mkdir /run/ganesha; cd /run/ganesha
+                 truncate -s 64M disk; mkfs.ext4 -q disk; mount -o loop disk /srv
+                 echo 'NFS_CORE_PARAM { Protocols = 4; Enable_NLM = false; Enable_RQUOTA = false; }
+                       NFSV4 { Graceless = true; Lease_Lifetime = 120; }
+                       EXPORT { Export_Id = 1; Path = /srv; Pseudo = /; Access_Type = RW; Squash = No_Root_Squash;
+                                SecType = sys; FSAL { Name = VFS; } }' >config
+                 rpcbind; ganesha.nfsd -f $PWD/config -L $PWD/log >/dev/null 2>&1
+                 timeout 120 sh -c 'until grep -q \"SERVER INITIALIZED\" log; do sleep 1; done'"
+                .into(),
+        });
+    }
+
+    /// Mounts that server with Linux's default identity, which is the host's name.
+    pub(crate) fn mount_nfs(&self, host: u8) {
+        self.sh(host, &format!("unshare --uts sh -ec 'hostname host{host}; {}'", self.nfs_mount_command()));
+    }
+
+    /// The same with the host's boot id. The hosts share a kernel, so they cannot use its parameter for that.
+    pub(crate) fn mount_nfs_as_this_boot(&self, host: u8) {
+        let identify = "cat /proc/sys/kernel/random/boot_id >/sys/fs/nfs/net/nfs_client/identifier";
+        self.sh(host, &format!("{identify}; {}", self.nfs_mount_command()));
+    }
+
+    fn nfs_mount_command(&self) -> String {
+        format!("mkdir -p {IMAGES}; mount -t nfs -o vers=4.2 {}:/ {IMAGES}", self.0.rig().bridge_address())
+    }
+
+    /// Creates the disk `vms/db` and the folder `beats` on the hosts' shared file system.
+    pub(crate) fn fill_file_system(&self) {
         self.sh(
             1,
             &format!(
