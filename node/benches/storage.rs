@@ -2,7 +2,8 @@
 //! what the checks cost. For a partial failure the time counts from the end of the segment's wait.
 //! Needs root and `deploy/packages.sh storage`.
 //!
-//! Arguments: the number of runs, then any names of rows and columns, `cost` or `answers`. Without names it measures all.
+//! Arguments: the number of runs, then any names of rows and columns, `cost`, `answers` or `many`. Without names it
+//! measures all.
 #![expect(clippy::unwrap_used, reason = "a benchmark that cannot go on should stop")]
 #![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
 #![expect(clippy::print_stdout, reason = "the figures are its output")]
@@ -12,6 +13,8 @@
 mod counting_bmc;
 #[path = "../tests/rig/storage/emulated_host.rs"]
 mod emulated_host;
+#[path = "storage/many_guests.rs"]
+mod many_guests;
 #[path = "../tests/rig/storage/reacting_site.rs"]
 mod reacting_site;
 #[path = "../tests/rig/storage/servers.rs"]
@@ -32,13 +35,15 @@ use quorumfence_node_server::config::Profile;
 use self::counting_bmc::CountingBmc;
 use self::emulated_host::EmulatedHost;
 use self::reacting_site::BridgedGuest;
-use self::servers::{CEPH_PORTS, IMAGES, emulate, is_emulated};
+use self::servers::{CEPH_PORTS, IMAGES, NfsServer, emulate, is_emulated};
 use self::site::{PROGRAM, Site};
 use self::writer::{file_disk, raw_disk, writer};
 
 const STORAGES: [&str; 5] = ["rbd", "iscsi", "cephfs", "nfs4", "folder"];
-const FAILURES: [&str; 10] = [
+const FAILURES: [&str; 12] = [
     "power-cut",
+    "power-cut-with-release",
+    "power-cut-with-leader",
     "hang-with-bmc-heartbeat",
     "hang-with-heartbeats",
     "hang",
@@ -49,7 +54,7 @@ const FAILURES: [&str; 10] = [
     "lost-storage",
     "frozen",
 ];
-const COSTS: [&str; 2] = ["cost", "answers"];
+const COSTS: [&str; 3] = ["cost", "answers", "many"];
 
 const RECOVERY_LIMIT: Duration = Duration::from_secs(400);
 const GUESTS: usize = 200;
@@ -74,6 +79,11 @@ fn main() {
     if names.is_empty() || names.contains(&"answers") {
         answers();
     }
+    if names.is_empty() || names.contains(&"many") {
+        (0..runs).for_each(|_| {
+            many_guests::compare(Site(Cluster::open_unarmed(PROGRAM.as_ref(), Profile::Default).unwrap()))
+        });
+    }
     if !names.is_empty() && names.iter().all(|name| COSTS.contains(name)) {
         return;
     }
@@ -86,6 +96,8 @@ fn main() {
             "frozen" | "lost-uplink" => storage == "rbd",
             // The guest on RBD is stopped, and the host of the one on a file is fenced.
             "lost-storage" => ["rbd", "cephfs"].contains(&storage),
+            "power-cut-with-release" => ["cephfs", "nfs4"].contains(&storage),
+            "power-cut-with-leader" => storage == "folder",
             // By Ceph fencing, and by a watchdog.
             "dark" => ["rbd", "iscsi"].contains(&storage),
             _ => true,
@@ -132,7 +144,9 @@ fn provide(site: &Site, storage: &str) -> (Box<dyn Any>, String, String) {
         }
         "cephfs" => (Box::new(site.cephfs()), file, beats),
         "nfs4" => {
-            site.nfs("4.2");
+            site.nfs(NfsServer::Kernel { lease_seconds: 90 });
+            (1..=3).for_each(|host| site.mount_nfs_as_this_boot(host));
+            site.fill_file_system();
             (Box::new(()), file, beats)
         }
         _ => (Box::new(()), file_disk(&site.image("vms/db")), "off".into()),
@@ -141,7 +155,7 @@ fn provide(site: &Site, storage: &str) -> (Box<dyn Any>, String, String) {
 
 fn recover(storage: &str, failure: &str) -> f64 {
     let (failure, lease) = if failure == "dark-with-short-lease" { ("dark", "60s") } else { (failure, "100s") };
-    let site = armed_site();
+    let mut site = armed_site();
     let (server, disk, mut heartbeats) = provide(&site, storage);
     if (storage, failure) == ("iscsi", "dark") {
         heartbeats = start_under_watchdog(&site, &disk, lease);
@@ -151,6 +165,10 @@ fn recover(storage: &str, failure: &str) -> f64 {
     if let Some(ceph) = server.downcast_ref::<Ceph>().filter(|_| failure == "dark") {
         site.run(&format!("segment set demo --ceph-fencing {}", ceph.fsid().unwrap()));
     }
+    if failure == "power-cut-with-release" {
+        server.downcast_ref::<Ceph>().inspect(|ceph| site.let_agents_evict(ceph));
+        site.release_file_locks();
+    }
     if ["hang-with-heartbeats", "dark"].contains(&failure) {
         site.run(&format!("segment set demo --storage-heartbeat {heartbeats}"));
     }
@@ -159,9 +177,15 @@ fn recover(storage: &str, failure: &str) -> f64 {
         let began = end_wait(&site, "storage", || site.host(2).drop_packets(CEPH_PORTS, false).unwrap());
         return seconds_until_write(&site, began);
     }
+    let leader = site.0.leader().unwrap();
     let began = Instant::now();
     match failure {
-        "power-cut" => site.host(2).power_off().unwrap(),
+        "power-cut-with-leader" => {
+            // A machine without power closes no connection, and neither does a frozen process.
+            site.0.freeze(leader).unwrap();
+            site.host(2).power_off().unwrap();
+        }
+        "power-cut" | "power-cut-with-release" => site.host(2).power_off().unwrap(),
         "dark" => {
             site.host(2).bmc().silence();
             site.host(2).power_off().unwrap();

@@ -43,6 +43,7 @@ fn main() {
         time("roomy", &guests, |load| load.max(HOST_GIB));
         // Each host has at most 40 GiB free but every fiftieth, so that no bound proves much.
         time("tight", &guests, |load| if load % 100 == 0 { load + 160 } else { load + load % 41 });
+        time("full", &guests, |load| load);
     }
     for (hosts, percent) in [(3, 50), (3, 60), (5, 70), (8, 80)] {
         let (mut recoverable, mut parking) = (0, 0);
@@ -71,6 +72,8 @@ fn time(label: &str, guests: &[Vec<u64>], memory: fn(u64) -> u64) {
         times[49],
         tolerance.capacity.losses
     );
+    let rack = BTreeSet::from_iter((0..40).map(name));
+    println!("  the loss of 40 hosts at once: {:.2?}", timed(|| what_if(&state, &rack)).1);
 }
 
 fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
