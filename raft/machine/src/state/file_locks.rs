@@ -164,7 +164,8 @@ fn lock_life(host: &Host, file: &GuestFile) -> Option<Millis> {
     // A file system on a mapped RBD image is a Ceph mount too, but it is not remote.
     if file.mount.starts_with("fuse.ceph-fuse ") || (file.is_remote && is_ceph_mount) {
         Some(CEPHFS_LOCK_TIME)
-    } else if file.mount.contains(":/") {
+    } else if file.mount.contains(":/") || file.mount.contains(": on /") {
+        // A mount's name has no slash at the end of its export, and so none at all for a server's root.
         Some(NFS_LOCK_TIME)
     } else {
         None

@@ -115,3 +115,14 @@ fn a_guest_waits_for_a_lock_unless_both_its_host_and_its_target_are_prepared() {
     report_client(&mut rig, 1, Err("no key".into()));
     assert_eq!(waits(&rig), [Millis(60_000); 2]);
 }
+
+#[test]
+fn a_guest_on_nfs_waits_for_its_lock_also_if_the_export_is_the_servers_root() {
+    for (mount, wait) in [("nas:/vms on /srv", 90_000), ("nas: on /srv", 90_000), ("gfs2 on /srv", 0)] {
+        let mut rig = site();
+        let disk = GuestFile { kind: StateKind::Disk, path: "/srv/db".into(), mount: mount.into(), is_remote: true };
+        let details = GuestDetails { files: vec![disk], booted: true, ..GuestDetails::default() };
+        send(&mut rig, 1, list(1, &[1], InstanceState::Running, &details));
+        assert_eq!(rig.state.lock_time(rig.state.instance(&instance(1)).unwrap(), &host(2)), Millis(wait), "{mount}");
+    }
+}
