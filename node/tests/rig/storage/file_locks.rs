@@ -7,7 +7,8 @@ use super::servers::{IMAGES, NfsServer, is_emulated};
 use crate::site::{Site, has, until, until_within};
 use crate::writer::{file_disk, writer};
 
-const RECOVERY_TIME: Duration = Duration::from_secs(180);
+/// It is well below the shortest time for which one of the servers would keep the lock.
+const RECOVERY_TIME: Duration = Duration::from_secs(80);
 
 /// Kills host2 with the guest `db`, while the guest `web` holds a lock on host3.
 fn recover_beside_a_healthy_lock(site: &Site) {
@@ -18,8 +19,10 @@ fn recover_beside_a_healthy_lock(site: &Site) {
     site.release_file_locks();
 
     site.kill(2);
-    until_within(RECOVERY_TIME, || site.output(1, "db") + &site.output(3, "db"), |output| output.contains('2'));
-    has(&(site.agent_log(1) + &site.agent_log(3)), "released the file locks of an ended boot");
+    let logs = || site.agent_log(1) + &site.agent_log(3);
+    let written = || site.output(1, "db") + &site.output(3, "db");
+    until_within(RECOVERY_TIME, || (written(), logs()), |(written, _)| written.contains('2'));
+    has(&logs(), "released the file locks of an ended boot");
 
     let written = site.output(3, "web").len();
     until(|| site.output(3, "web"), |output| output.len() > written && output.ends_with('1'));
