@@ -25,7 +25,7 @@ use quorumfence_raft::Failpoint;
 
 use crate::fault::{
     Blow, BmcTrouble, Deed, DiskTrouble, Fault, Gear, HostBlow, HypervisorTrouble, Impairment, Kept, Levels, Member,
-    OperatorAction, Place, PlacementDeed, Which,
+    OperatorAction, Place, Which,
 };
 use crate::rng::Rng;
 use crate::swarm::{Kind, Plan};
@@ -92,16 +92,13 @@ impl Nemesis {
         let mut hardware = Rng::new(seed, "chassis");
         let chassis = hardware.percent(10).then(|| Ambush::shared_chassis(&mut hardware, plan.chaos));
         let ambushes = ambush.into_iter().chain(chassis).collect();
-        // Only hosts with disks in Ceph have sessions there.
-        let releases_locks = plan.shape.means.has_ceph_disks() && Rng::new(seed, "file locks").percent(70);
-        let opt_in = (Millis::ZERO, Fault::Operator(Deed::Placement(PlacementDeed::ReleaseFileLocks)));
         Self {
             rack: racks::plan(seed, &plan),
             rng,
             variety: Rng::new(seed, "variety"),
             drill: Drill::plan(seed, &plan),
+            pending: Vec::from_iter(fallbacks::lock_release_opt_in(seed, &plan)),
             plan,
-            pending: Vec::from_iter(releases_locks.then_some(opt_in)),
             returning: BTreeSet::new(),
             next: Millis::ZERO,
             storm,

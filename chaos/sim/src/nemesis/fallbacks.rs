@@ -3,7 +3,15 @@
 use quorumfence_machine::Millis;
 
 use super::{Blowing, Nemesis, Sight, host};
-use crate::fault::{BmcTrouble, Fault, HostAction, HostBlow, Place};
+use crate::fault::{BmcTrouble, Deed, Fault, HostAction, HostBlow, Place, PlacementDeed};
+use crate::rng::Rng;
+use crate::swarm::Plan;
+
+/// Has most runs release file locks from their start. Only hosts with disks in Ceph have sessions there.
+pub(super) fn lock_release_opt_in(seed: u64, plan: &Plan) -> Option<(Millis, Fault)> {
+    let opts_in = plan.shape.means.has_ceph_disks() && Rng::new(seed, "file locks").percent(70);
+    opts_in.then_some((Millis::ZERO, Fault::Operator(Deed::Placement(PlacementDeed::ReleaseFileLocks))))
+}
 
 impl Nemesis {
     pub(super) fn fallback_fault(&mut self, now: Millis, sight: &Sight) -> Option<Blowing> {
