@@ -5,7 +5,7 @@
 #   ./deploy/survey.sh
 #   ./deploy/survey.sh --in-diff changes.patch      arguments are those of `cargo mutants`
 #
-# What happened to each mutant is written into mutants.out of the present directory; chaos/README.md explains the survivors.
+# What happened to each mutant is written into mutants.out of the present directory; chaos/README.md explains the survey.
 set -eu
 
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)

@@ -33,7 +33,7 @@ pub const VARIABLE: &str = "QUORUMFENCE_PLANTED";
 /// The patch that brings the switch.
 const BASE: &str = "base";
 
-/// Where the table begins and ends in `chaos/README.md`.
+/// Where the table begins and ends in `chaos/mutants/README.md`.
 const BEGIN: &str = "<!-- mutants -->\n";
 const END: &str = "<!-- end of mutants -->\n";
 

@@ -54,6 +54,8 @@ doc=usr/share/doc/quorumfence
 install -D -m 644 -t $doc %{tree}/README.md %{tree}/CONTRIBUTING.md %{tree}/deploy/package/copyright %{tree}/deploy/monitoring/alerts.yaml \
     %{tree}/deploy/monitoring/dashboard.json
 install -D -m 644 -t $doc/chaos %{tree}/chaos/README.md
+install -D -m 644 -t $doc/chaos/seeds %{tree}/chaos/seeds/README.md
+install -D -m 644 -t $doc/chaos/mutants %{tree}/chaos/mutants/README.md
 mkdir -p $doc/deploy etc/quorumfence/controller.d etc/quorumfence/agent.d var/lib/quorumfence var/lib/quorumfence-agent
 cp -r %{tree}/deploy/docs $doc/deploy/
 ln -s ../../../etc/quorumfence/controller.d var/lib/quorumfence/

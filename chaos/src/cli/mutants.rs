@@ -41,7 +41,7 @@ pub(crate) struct Args {
     /// An existing build with the mutants, to use instead of building one.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Writes the table into chaos/README.md.
+    /// Writes the table into chaos/mutants/README.md.
     #[arg(long, conflicts_with = "only")]
     write_table: bool,
 }
@@ -67,7 +67,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     say(&format!("no mutant enabled: {0} seeds pass, and {0} around cases\n", args.clean))?;
     let detections = campaign(args, &checker, &chosen)?;
     if args.write_table {
-        let path = source.join("chaos/README.md");
+        let path = source.join("chaos/mutants/README.md");
         let readme = fs::read_to_string(&path).with_context(|| format!("{} cannot be read", path.display()))?;
         let readme = mutants::with_table(&readme, &mutants::table(&all, &detections))?;
         fs::write(&path, readme).with_context(|| format!("{} cannot be written", path.display()))?;

@@ -56,7 +56,7 @@ fn a_case_of_a_bug_that_sleeps_breaks_nothing() {
 
 #[test]
 fn every_bug_stands_in_the_table_and_nothing_else_does() {
-    let readme = fs::read_to_string(place().join("../README.md")).unwrap();
+    let readme = fs::read_to_string(place().join("README.md")).unwrap();
     let names: Vec<String> = mutants::read(&place()).unwrap().into_iter().map(|mutant| mutant.name).collect();
     assert_eq!(mutants::names_in(&readme).unwrap(), names, "`quorumfence-chaos mutants --write-table` writes it");
     let escaped: Vec<&str> =

@@ -186,7 +186,8 @@ fn a_task_stands_at_every_stall_point() {
 #[test]
 fn what_was_broken_once_stays_mended() {
     let cases = fs::read_dir(std::env::current_dir().expect("tests run in their package").join("seeds")).unwrap();
-    let cases = Vec::from_iter(cases.map(|case| case.unwrap().path()).filter(|path| path.is_file()));
+    let paths = cases.map(|case| case.unwrap().path());
+    let cases = Vec::from_iter(paths.filter(|path| path.extension().is_some_and(|extension| extension == "json")));
     assert!(!cases.is_empty(), "there are cases");
     let cores = std::thread::available_parallelism().unwrap().get();
     std::thread::scope(|scope| {

@@ -5,7 +5,15 @@ use crate::source::{Finding, SourceFile, code_only};
 const FILE_NAMES: [&str; 6] = ["util", "utils", "common", "helper", "helpers", "misc"];
 
 /// Where a markdown page may be; anywhere else it would be a second truth.
-const PAGES: [&str; 5] = ["README.md", "CONTRIBUTING.md", "STYLE.md", "raft/machine/README.md", "chaos/README.md"];
+const PAGES: [&str; 7] = [
+    "README.md",
+    "CONTRIBUTING.md",
+    "STYLE.md",
+    "raft/machine/README.md",
+    "chaos/README.md",
+    "chaos/mutants/README.md",
+    "chaos/seeds/README.md",
+];
 const PAGE_FOLDERS: [&str; 2] = ["deploy/docs/", "chaos/scenarios/"];
 
 pub(crate) fn check(file: &SourceFile) -> Vec<Finding> {
