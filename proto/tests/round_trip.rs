@@ -112,7 +112,7 @@ fn what_agents_say_and_hear_is_read_back_unchanged() {
         earlier: vec![samples::OTHER_BOOT, BOOT],
         details: Default::default(),
     });
-    for action in [Action::Start { definition: "<domain/>".into() }, Action::Stop, Action::StopUnlessMigrated] {
+    for action in [Action::Start { definition: "<domain/>".into() }, Action::Stop] {
         check::<_, pb::Order>(Order { token: TOKEN, instance: INSTANCE, boot: BOOT, action });
     }
     for outcome in samples::outcomes(InstanceState::Running) {

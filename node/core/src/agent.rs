@@ -396,7 +396,8 @@ impl<E: AgentEnvironment> Shared<E> {
                 }
                 Output::Answer { to, answer } => self.answer(to, answer),
                 Output::Admitted(admitted) => {
-                    tracing::info!(host = %self.host, boot = %self.boot, admitted, "admission changed")
+                    tracing::info!(host = %self.host, boot = %self.boot, admitted, "admission changed");
+                    self.guests.admitted.notify_one();
                 }
             }
         }

@@ -152,15 +152,6 @@ pub trait Hypervisor: Send + Sync + 'static {
     /// Stops an instance at once. Its definition and its state MUST stay.
     fn stop(&self, instance: InstanceId, deadline: Duration) -> impl Future<Output = Outcome<InstanceState>> + Send;
 
-    /// Stops an instance, unless the hypervisor knows that a live migration has brought it or is bringing it.
-    fn stop_unless_migrated(
-        &self,
-        instance: InstanceId,
-        deadline: Duration,
-    ) -> impl Future<Output = Outcome<InstanceState>> + Send {
-        self.stop(instance, deadline)
-    }
-
     /// Waits for the next lifecycle event; returns when something changed and the inventory should be read again.
     fn changed(&self) -> impl Future<Output = ()> + Send;
 

@@ -47,18 +47,11 @@ impl From<Order> for pb::Order {
     fn from(order: Order) -> Self {
         use pb::order::Action as Wire;
         let Order { token, instance, boot, action } = order;
-        let unless_migrated = action == Action::StopUnlessMigrated;
         let action = match action {
             Action::Start { definition } => Wire::Start(pb::order::Start { definition }),
-            Action::Stop | Action::StopUnlessMigrated => Wire::Stop(pb::Unit {}),
+            Action::Stop => Wire::Stop(pb::Unit {}),
         };
-        Self {
-            token: token.0.0,
-            instance: instance.0.into(),
-            boot: boot.0.into(),
-            action: Some(action),
-            unless_migrated,
-        }
+        Self { token: token.0.0, instance: instance.0.into(), boot: boot.0.into(), action: Some(action) }
     }
 }
 
@@ -66,14 +59,13 @@ impl TryFrom<pb::Order> for Order {
     type Error = Error;
     fn try_from(message: pb::Order) -> Result<Self, Error> {
         use pb::order::Action as Wire;
-        let pb::Order { token, instance, boot, action, unless_migrated } = message;
+        let pb::Order { token, instance, boot, action } = message;
         Ok(Self {
             token: Token(LogIndex(token)),
             instance: InstanceId(uuid(instance, "instance")?),
             boot: BootId(uuid(boot, "boot")?),
             action: match action.ok_or_else(|| missing("action"))? {
                 Wire::Start(pb::order::Start { definition }) => Action::Start { definition },
-                Wire::Stop(pb::Unit {}) if unless_migrated => Action::StopUnlessMigrated,
                 Wire::Stop(pb::Unit {}) => Action::Stop,
             },
         })

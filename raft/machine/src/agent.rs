@@ -299,9 +299,7 @@ impl Agent {
                 holder.host == self.host && boot == self.boot && holder.token == order.token
             }
             // What was a stray copy when the stop was ordered may by now be the guest itself, migrated back.
-            Action::Stop | Action::StopUnlessMigrated => {
-                holding.strays.iter().any(|stray| stray.host == self.host && stray.boot == self.boot)
-            }
+            Action::Stop => holding.strays.iter().any(|stray| stray.host == self.host && stray.boot == self.boot),
         }
     }
 

@@ -26,6 +26,8 @@ pub(crate) struct Guests {
     pub(crate) relist: Notify,
     /// Wakes the store monitor.
     pub(crate) stores_changed: Notify,
+    /// Wakes the custody loop when the log admits this boot.
+    pub(crate) admitted: Notify,
     /// The next report is sent even if it is unchanged: the log may take more of it now.
     pub(crate) must_report: AtomicBool,
     has_custody: AtomicBool,
@@ -50,6 +52,7 @@ impl Guests {
             local: watch::Sender::new(None),
             relist: Notify::new(),
             stores_changed: Notify::new(),
+            admitted: Notify::new(),
             must_report: AtomicBool::new(false),
             has_custody: AtomicBool::new(false),
             is_waiting: AtomicBool::new(false),
@@ -138,7 +141,12 @@ fn arrival<E: AgentEnvironment>(
 /// Applies changes of custody and inventory. Failures are retried after the next inventory. Never returns.
 pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
     let (mut custody_updates, mut listed) = (shared.guests.custody.subscribe(), shared.guests.local.subscribe());
+    let mut guard_knows_admission = false;
     loop {
+        let is_admitted = shared.machine().is_admitted();
+        if is_admitted && !guard_knows_admission {
+            guard_knows_admission = shared.hypervisor.store_admission(shared.boot).await;
+        }
         let (as_of, custody) = custody_updates.borrow_and_update().clone();
         let local = listed.borrow_and_update().clone();
         let is_defined = |id: &InstanceId| local.as_ref().is_none_or(|local| local.contains_key(id));
@@ -182,6 +190,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
             biased;
             changed = custody_updates.changed() => changed,
             changed = listed.changed() => changed,
+            () = shared.guests.admitted.notified(), if !guard_knows_admission => Ok(()),
         };
         assert!(changed.is_ok(), "the agent holds the senders");
     }

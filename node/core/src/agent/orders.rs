@@ -146,7 +146,7 @@ async fn execute<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outco
     let hypervisor = &shared.hypervisor;
     let (before, after) = match &action {
         Action::Start { .. } => (Failpoint::AgentBeforeStart, Failpoint::AgentAfterStart),
-        Action::Stop | Action::StopUnlessMigrated => (Failpoint::AgentBeforeStop, Failpoint::AgentAfterStop),
+        Action::Stop => (Failpoint::AgentBeforeStop, Failpoint::AgentAfterStop),
     };
     if matches!(action, Action::Start { .. }) && is_refused_unsent(shared, instance, token).await {
         shared.starts().entry(instance).or_default().reason = "its hypervisor does not answer".into();
@@ -172,7 +172,6 @@ async fn execute<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outco
                 outcome
             }
             Action::Stop => hypervisor.stop(instance, EXECUTE_DEADLINE).await,
-            Action::StopUnlessMigrated => hypervisor.stop_unless_migrated(instance, EXECUTE_DEADLINE).await,
         }
     };
     let execution = E::Runtime::timeout(EXECUTE_DEADLINE + GRACE, execution).await;

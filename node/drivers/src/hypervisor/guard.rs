@@ -16,7 +16,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use quorumfence_machine::{GuardTable, InstanceId, Ownership, Token};
+use quorumfence_machine::{BootId, GuardTable, InstanceId, Ownership, Token};
 use serde::{Deserialize, Serialize};
 
 pub use self::disks::{DISK_QUESTION, DiskAnswer};
@@ -25,6 +25,9 @@ use super::state_files::StateClient;
 
 /// What every refusal of the hook begins with.
 pub const REFUSAL: &str = "Quorumfence refuses to start";
+
+/// The file in the agent's directory that names the host's last admitted boot.
+const ADMITTED_BOOT: &str = "admitted-boot";
 
 /// The agent's answer to the hook, which sends the 16 bytes of a guest's UUID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +119,26 @@ impl GuardFiles {
     /// Replaces the table durably.
     pub fn store_table(&self, table: &GuardTable) -> io::Result<()> {
         write_durably(&self.data_dir, "guard.json", &serde_json::to_vec(table)?)
+    }
+
+    /// Notes that the log has admitted a boot of this host.
+    pub fn store_admission(&self, boot: BootId) -> io::Result<()> {
+        let path = self.data_dir.join(ADMITTED_BOOT);
+        if fs::read_to_string(&path).is_ok_and(|admitted| admitted == boot.to_string()) {
+            return Ok(());
+        }
+        // The cluster may migrate a guest here right away, so this waits for no sync. Whatever a power cut leaves of the
+        // file does not name the next boot.
+        fs::write(path, boot.to_string())
+    }
+
+    /// Returns whether the agent has yet to hear that a boot is admitted.
+    fn awaits_admission(&self, boot: BootId) -> bool {
+        match fs::read_to_string(self.data_dir.join(ADMITTED_BOOT)) {
+            Ok(admitted) => admitted != boot.to_string(),
+            // An agent before release 0.5.0 writes no such note, and its host would never take a guest.
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        }
     }
 
     /// Keeps a definition that is about to be replaced. Equal ones are kept once.

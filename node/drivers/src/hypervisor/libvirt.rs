@@ -408,11 +408,6 @@ impl Hypervisor for Libvirt {
         self.change(instance, deadline, deadline, move |session| operations::destroy(session, instance)).await
     }
 
-    async fn stop_unless_migrated(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
-        let stop = move |session: &Session| operations::destroy_unless_migrated(session, instance);
-        self.change(instance, deadline, deadline, stop).await
-    }
-
     async fn changed(&self) {
         let files_changed = async {
             while DirectoryTimes::read() == lock(&self.seen).stamp {

@@ -41,7 +41,6 @@ enum Request {
     Inventory { deadline_ms: u64 },
     Start { instance: InstanceId, definition: String, plan: StartPlan, token: Token, deadline_ms: u64 },
     Stop { instance: InstanceId, deadline_ms: u64 },
-    StopUnlessMigrated { instance: InstanceId, deadline_ms: u64 },
     Operate { instance: InstanceId, operation: Operation, deadline_ms: u64 },
     Watch,
 }
@@ -119,10 +118,6 @@ impl Hypervisor for RemoteHypervisor {
         self.call(&Request::Stop { instance, deadline_ms: millis(deadline) }, deadline).await
     }
 
-    async fn stop_unless_migrated(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
-        self.call(&Request::StopUnlessMigrated { instance, deadline_ms: millis(deadline) }, deadline).await
-    }
-
     async fn changed(&self) {
         let mut changes = self.changes.lock().await;
         loop {
@@ -182,10 +177,6 @@ async fn answer(laboratory: &Laboratory, host: &HostId, connection: UnixStream) 
         }
         Request::Stop { instance, deadline_ms } => {
             let stopped = hypervisor.stop(instance, Duration::from_millis(deadline_ms)).await;
-            write_line(&mut connection, &stopped).await
-        }
-        Request::StopUnlessMigrated { instance, deadline_ms } => {
-            let stopped = hypervisor.stop_unless_migrated(instance, Duration::from_millis(deadline_ms)).await;
             write_line(&mut connection, &stopped).await
         }
         Request::Operate { instance, operation, deadline_ms } => {

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Added, DiskList, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState, MonitorReport,
-    Outcome, Refusal, StartChecks,
+    Added, BootId, DiskList, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState,
+    MonitorReport, Outcome, Refusal, StartChecks,
 };
 use tokio::time::{sleep, timeout};
 
@@ -116,14 +116,6 @@ impl Hypervisor for LaboratoryHypervisor {
         } else {
             Outcome::Observed(InstanceState::Stopped)
         }
-    }
-
-    async fn stop_unless_migrated(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
-        let answers = self.mode().is_some_and(|mode| mode != HypervisorMode::Hangs);
-        if answers && self.laboratory.world().comes_by_migration(&self.host, instance) {
-            return Outcome::Observed(InstanceState::Running);
-        }
-        self.stop(instance, deadline).await
     }
 
     async fn changed(&self) {
@@ -296,6 +288,14 @@ impl GuestControl for LaboratoryHypervisor {
         if self.defect() != Some(Defect::FullDisk) {
             self.laboratory.world().store_disk_list(&self.host, list);
         }
+    }
+
+    async fn store_admission(&self, boot: BootId) -> bool {
+        if self.defect() == Some(Defect::FullDisk) {
+            return false;
+        }
+        self.laboratory.world().store_admission(&self.host, boot);
+        true
     }
 
     async fn store_guard_table(&self, table: GuardTable) -> bool {

@@ -91,8 +91,6 @@ struct Machine {
     running: BTreeMap<InstanceId, Domain>,
     /// Copies that live migrations are bringing here. They do not run, and are listed as moving.
     incoming: BTreeMap<InstanceId, Domain>,
-    /// The guests whose last process here has come by live migration.
-    migrated_here: BTreeSet<InstanceId>,
     /// Guests that migrated away and have not returned. libvirt stores this for persistent domains, and sends an event
     /// for the others.
     departed: BTreeMap<InstanceId, Domain>,
@@ -138,7 +136,6 @@ impl World {
             listed_then: Vec::new(),
             running: BTreeMap::new(),
             incoming: BTreeMap::new(),
-            migrated_here: BTreeSet::new(),
             departed: BTreeMap::new(),
             changes: watch::Sender::new(0),
             deferred: BTreeSet::new(),
@@ -349,7 +346,6 @@ impl World {
         machine.deferred.remove(&instance);
         machine.health.crashed.remove(&instance);
         if machine.running.insert(instance, domain).is_none() {
-            machine.migrated_here.remove(&instance);
             machine.changes.send_modify(|changes| *changes += 1);
             self.note(FactKind::Started { instance, host: host.clone(), token });
             self.open_volume(instance, host);
@@ -390,7 +386,9 @@ impl World {
         let may_move = from != to && self.moves_to(instance).is_none() && machine.can_move();
         let domain = machine.running.get(&instance).filter(|_| may_move).cloned();
         let target = self.hosts.get_mut(to).filter(|machine| machine.is_up() && machine.can_move());
-        if let (Some(mut domain), Some(target)) = (domain, target) {
+        if let (Some(mut domain), Some(target)) = (domain, target)
+            && !target.refuses_migration(&domain)
+        {
             (domain.autostart, domain.details.booted) = (false, false);
             target.incoming.insert(instance, domain);
             target.changes.send_modify(|changes| *changes += 1);

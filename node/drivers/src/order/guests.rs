@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
-    DiskList, GuardTable, GuestDetails, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration,
+    BootId, DiskList, GuardTable, GuestDetails, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration,
     NetworkDisk, Outcome, RecordOrigin, StartConditions, StateRestore, StoreNeed, TagChange,
 };
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,12 @@ pub trait GuestControl: Send + Sync + 'static {
 
     /// Replaces that table durably, and returns whether it did.
     fn store_guard_table(&self, table: GuardTable) -> impl Future<Output = bool> + Send;
+
+    /// Tells the start guard that the log has admitted a boot, and returns whether it did. In any other boot the guard
+    /// refuses protected guests that migrate to the host.
+    fn store_admission(&self, _boot: BootId) -> impl Future<Output = bool> + Send {
+        std::future::ready(true)
+    }
 
     /// Returns the digest of the list of disks that the start guard reads; `None` if this driver keeps none.
     fn disk_list_digest(&self) -> Option<u64> {

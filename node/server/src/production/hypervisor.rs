@@ -7,7 +7,7 @@ use quorumfence_drivers::hypervisor::libvirt::Libvirt;
 use quorumfence_drivers::lab::remote::RemoteHypervisor;
 use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder};
 use quorumfence_machine::definitions::DefinitionReport;
-use quorumfence_machine::{DiskList, GuardTable, HostDetails, InstanceId, InstanceState, Outcome};
+use quorumfence_machine::{BootId, DiskList, GuardTable, HostDetails, InstanceId, InstanceState, Outcome};
 
 /// The hypervisor that a configuration names.
 #[derive(Debug)]
@@ -37,13 +37,6 @@ impl Hypervisor for HostHypervisor {
         match self {
             Self::Libvirt(libvirt) => libvirt.stop(instance, deadline).await,
             Self::Laboratory(laboratory) => laboratory.stop(instance, deadline).await,
-        }
-    }
-
-    async fn stop_unless_migrated(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
-        match self {
-            Self::Libvirt(libvirt) => libvirt.stop_unless_migrated(instance, deadline).await,
-            Self::Laboratory(laboratory) => laboratory.stop_unless_migrated(instance, deadline).await,
         }
     }
 
@@ -92,6 +85,13 @@ impl GuestControl for HostHypervisor {
         match self {
             Self::Libvirt(libvirt) => libvirt.guard_table(),
             Self::Laboratory(laboratory) => laboratory.guard_table(),
+        }
+    }
+
+    async fn store_admission(&self, boot: BootId) -> bool {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.store_admission(boot).await,
+            Self::Laboratory(laboratory) => laboratory.store_admission(boot).await,
         }
     }
 

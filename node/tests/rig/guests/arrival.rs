@@ -51,27 +51,24 @@ fn a_guest_that_arrives_without_a_definition_keeps_its_tpm_through_a_crash() {
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
-fn a_guest_that_migrates_to_a_fenced_host_unseen_is_not_stopped_as_a_second_copy() {
+fn a_guest_migrates_to_a_fenced_host_only_once_that_is_admitted_again() {
     let site = Site::armed();
     site.start(2, "web", &guest("web", ""));
     site.kill(2);
     let source = site.runs_on("web", &[1, 3]);
 
-    // Neither agent reports while the guest moves, and the source's stays silent for longer.
+    // The host boots, and its agent does not start yet.
     let (host, go) = (site.host(2), site.shared("go"));
     let command = std::fs::read_to_string(host.directory().join("command")).unwrap();
     host.set_command(&format!("for _ in $(seq 600); do [ -e {go} ] || sleep 0.1; done\n{command}")).unwrap();
     site.boot(2);
-    site.host(source).freeze_command().unwrap();
-    site.sh(source, &format!("virsh migrate --live web '{}' tcp://{}", host.libvirt_uri(), host.address()));
-    std::fs::write(go, "").unwrap();
+    let migration = format!("virsh migrate --live web '{}' tcp://{}", host.libvirt_uri(), host.address());
+    has(&site.sh(source, &format!("! {migration} 2>&1")), "has not admitted that host since it booted");
+    has(&site.sh(source, "virsh domstate web"), "running");
+    has(&site.sh(2, "virsh domstate web"), "shut off");
 
-    let log = |id| std::fs::read_to_string(site.0.controller_log(id)).unwrap();
-    let is_answered =
-        || site.0.controllers().into_iter().any(|id| log(id).contains("a stray copy was ordered to stop"));
-    until(is_answered, |is_answered| *is_answered);
-    has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
-    site.host(source).thaw_command().unwrap();
+    std::fs::write(go, "").unwrap();
+    until(|| site.sh(source, &format!("{migration} 2>&1 || true")), |said| !said.contains("error"));
     site.runs_on("web", &[2]);
     has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
     site.turns_green();

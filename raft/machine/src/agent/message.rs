@@ -35,8 +35,6 @@ pub enum Action {
     },
     /// Stop it: the log gives it to another host.
     Stop,
-    /// The same, unless a live migration has brought it or is bringing it. The answer is then that it runs.
-    StopUnlessMigrated,
 }
 
 /// The answer to an order.

@@ -247,7 +247,7 @@ impl State {
     }
 
     /// Returns whether a fence of this host was decided against this boot: it is over, or about to be.
-    pub fn is_fenced_boot(&self, host: &HostId, boot: BootId) -> bool {
+    pub(crate) fn is_fenced_boot(&self, host: &HostId, boot: BootId) -> bool {
         self.fences.values().any(|fence| fence.host == *host && fence.boot == Some(boot))
     }
 }

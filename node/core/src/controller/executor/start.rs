@@ -67,7 +67,7 @@ fn note_order<E: Environment>(shared: &Shared<E>, host: &HostId, order: &Order) 
     let Order { token, instance, action, .. } = order;
     match action {
         Action::Start { .. } => {}
-        Action::Stop | Action::StopUnlessMigrated => return,
+        Action::Stop => return,
     }
     tracing::info!(%host, %instance, %token, "start ordered");
     let owner = shared.replica.read(|state| state.instance(instance).map(|row| row.owner.clone()));

@@ -116,7 +116,7 @@ impl<'a> Hook<'a> {
     fn prepare(&self, table: &GuardTable) -> io::Result<Option<String>> {
         let stored = table.ownership(&self.instance, self.boot);
         if self.take_incoming()? {
-            return if self.is_protected(stored.as_ref()) { self.set_image_aside().map(|_| None) } else { Ok(None) };
+            return if self.is_protected(stored.as_ref()) { self.prepare_migration() } else { Ok(None) };
         }
         let is_in_doubt = stored.as_ref().is_some_and(Ownership::is_server_in_doubt);
         let answer = self.ask_agent(&self.instance.0, if is_in_doubt { SERVER_ANSWER_TIMEOUT } else { ANSWER_TIMEOUT });
@@ -134,8 +134,7 @@ impl<'a> Hook<'a> {
         }
         let protected = ownership.as_ref().filter(|known| self.is_protected(Some(known)));
         let stale_image = self.check_image(protected.is_some_and(|known| known.stale))?;
-        let keys = [&self.name, &self.uuid];
-        let is_overridden = keys.iter().any(|key| self.marked_within(Marker::Override, key, OVERRIDE_LIFE).is_some());
+        let is_overridden = self.is_overridden();
         let mut verdict =
             if is_overridden { StartVerdict::Allow } else { StartVerdict::of(self.tagged, ownership.as_ref()) };
         if verdict == StartVerdict::Allow {
@@ -151,9 +150,45 @@ impl<'a> Hook<'a> {
             self.refusal(&verdict).or(stale_image).or_else(second_writer)
         };
         if refusal.is_none() {
-            keys.iter().try_for_each(|key| self.files.unmark(Marker::Override, key))?;
+            self.end_override()?;
         }
         Ok(refusal)
+    }
+
+    /// Handles the live migration of a protected guest to this host.
+    ///
+    /// Before it admits a host, the cluster stops whatever runs there and seems to run elsewhere too. It cannot tell a
+    /// guest that has just migrated from a second copy, and may not even hear of it before it recovers that guest.
+    fn prepare_migration(&self) -> io::Result<Option<String>> {
+        let belongs_to_nova = self.checked_xml.is_none();
+        if !belongs_to_nova && self.files.awaits_admission(self.boot) {
+            if !self.is_overridden() {
+                return Ok(Some(self.migration_refusal()));
+            }
+            self.end_override()?;
+        }
+        self.set_image_aside()?;
+        Ok(None)
+    }
+
+    fn migration_refusal(&self) -> String {
+        let host = self.host.as_ref().map_or("HOST", HostId::as_str);
+        format!(
+            "{REFUSAL} {} on the target of this migration: the cluster has not admitted that host since it booted, and could \
+             take the guest for a second copy. The guest keeps running where it is. Migrate it again once 'quorumfence host \
+             show {host}' says that the host is up. If the cluster cannot admit it, run 'quorumfence agent guard allow {}' \
+             as root on the target first.",
+            self.name,
+            self.name_in_commands()
+        )
+    }
+
+    fn is_overridden(&self) -> bool {
+        [&self.name, &self.uuid].iter().any(|key| self.marked_within(Marker::Override, key, OVERRIDE_LIFE).is_some())
+    }
+
+    fn end_override(&self) -> io::Result<()> {
+        [&self.name, &self.uuid].iter().try_for_each(|key| self.files.unmark(Marker::Override, key))
     }
 
     /// Refuses a start that would write a disk of a guest which runs here, or may run on another host.

@@ -132,6 +132,36 @@ fn a_live_migration_passes_and_an_offline_one_opens_no_way_for_a_start() {
 }
 
 #[test]
+fn a_protected_guest_migrates_to_a_host_only_once_its_boot_is_admitted() {
+    let mut host = Host::with(elsewhere(), true);
+    let migrate = |host: &Host, expected| {
+        host.hook("migrate");
+        host.start(expected);
+    };
+    host.files.store_admission(host.boot).unwrap();
+    migrate(&host, "allowed");
+
+    host.boot = BootId([3; 16]);
+    let image = host.write(IMAGE, "memory");
+    migrate(&host, "has not admitted that host since it booted");
+    assert!(image.exists());
+    host.files.allow_once("db").unwrap();
+    migrate(&host, "allowed");
+    migrate(&host, "has not admitted that host since it booted");
+
+    host.files.store_admission(host.boot).unwrap();
+    migrate(&host, "allowed");
+}
+
+#[test]
+fn an_unprotected_guest_migrates_to_a_host_that_is_not_admitted() {
+    let host = Host { tagged: false, ..Host::with(elsewhere(), false) };
+    host.files.store_admission(BootId([3; 16])).unwrap();
+    host.hook("migrate");
+    host.start("allowed");
+}
+
+#[test]
 fn a_stale_image_is_kept_and_not_even_an_override_resumes_it() {
     let host = Host::with(elsewhere(), true);
     let image = host.write(IMAGE, "memory");

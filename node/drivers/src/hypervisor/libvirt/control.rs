@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
-    DiskList, Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Location, Outcome, Refusal,
+    BootId, DiskList, Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Location, Outcome, Refusal,
 };
 
 use super::session::Session;
@@ -149,6 +149,10 @@ impl GuestControl for Libvirt {
         seen.arriving.retain(|id, _| !table.guests.get(id).is_some_and(|known| known.location == Location::Here));
         seen.table = table;
         true
+    }
+
+    async fn store_admission(&self, boot: BootId) -> bool {
+        self.store("note of this boot's admission", move |files| files.store_admission(boot)).await
     }
 
     fn disk_list_digest(&self) -> Option<u64> {

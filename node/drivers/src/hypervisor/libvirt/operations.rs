@@ -6,7 +6,7 @@ use virt::domain::Domain as Guest;
 use virt::sys;
 
 use super::session::Session;
-use super::state::{comes_by_migration, find, is_in_post_copy, runs};
+use super::state::{find, is_in_post_copy, runs};
 use super::tags::TagMemory;
 use super::{Failure, inventory};
 use crate::hypervisor::definition::{TAG_KEY, TAG_NAMESPACE};
@@ -21,13 +21,6 @@ pub(super) fn destroy(session: &Session, instance: InstanceId) -> Result<Instanc
     match running(session.connect(), instance)? {
         Some(_) => Err(destroyed.map_or_else(Failure::Libvirt, |()| Failure::Ambiguous)),
         None => Ok(InstanceState::Stopped),
-    }
-}
-
-pub(super) fn destroy_unless_migrated(session: &Session, instance: InstanceId) -> Result<InstanceState, Failure> {
-    match running(session.connect(), instance)? {
-        Some(guest) if comes_by_migration(guest.state()?.1) => Ok(InstanceState::Running),
-        Some(_) | None => destroy(session, instance),
     }
 }
 

@@ -113,14 +113,6 @@ pub(super) fn was_booted(reason: DomainStateReasonEnum) -> bool {
     here.into_iter().any(|here| reason == DomainStateReason::Running(here.into()).into())
 }
 
-/// Returns whether libvirt says that a live migration has brought a domain, or is under way. That a domain was not
-/// booted here proves nothing, because every pause replaces the reason.
-pub(super) fn comes_by_migration(reason: DomainStateReasonEnum) -> bool {
-    let running = [DomainRunningReason::Migrated, DomainRunningReason::PostCopy];
-    running.into_iter().any(|why| reason == DomainStateReason::Running(why.into()).into())
-        || reason == DomainStateReason::Paused(DomainPausedReason::Migration.into()).into()
-}
-
 /// Returns the state for the inventory.
 ///
 /// A copy that a migration brings is listed, and so is the one that it comes from: one that is not listed could be resumed
@@ -180,7 +172,7 @@ mod tests {
     };
     use virt::enumutil::Enum;
 
-    use super::{InstanceState, ProcessState, after_shutoff, comes_by_migration};
+    use super::{InstanceState, ProcessState, after_shutoff};
 
     #[test]
     fn a_copy_that_a_migration_brings_is_not_there_yet() {
@@ -207,20 +199,6 @@ mod tests {
             assert_eq!(ProcessState::of_active(reason.into()), process_state, "{reason:?}");
         }
         assert_eq!(ProcessState::of_active(Enum::Unknown(99)), ProcessState::Unsettled);
-    }
-
-    #[test]
-    fn a_guest_that_was_paused_or_resumed_does_not_pass_for_one_that_has_migrated() {
-        for (reason, has_migrated) in [
-            (DomainStateReason::Running(DomainRunningReason::Migrated.into()), true),
-            (DomainStateReason::Paused(DomainPausedReason::Migration.into()), true),
-            (DomainStateReason::Running(DomainRunningReason::Booted.into()), false),
-            (DomainStateReason::Running(DomainRunningReason::Unpaused.into()), false),
-            (DomainStateReason::Paused(DomainPausedReason::IOError.into()), false),
-            (DomainStateReason::Running(Enum::Unknown(99)), false),
-        ] {
-            assert_eq!(comes_by_migration(reason.into()), has_migrated, "{reason:?}");
-        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    DiskList, DiskQuestion, GuardTable, GuestDetails, HostId, InstanceId, InstanceState, Location, RecordFacts,
+    BootId, DiskList, DiskQuestion, GuardTable, GuestDetails, HostId, InstanceId, InstanceState, Location, RecordFacts,
     StartVerdict, StateKind, TagChange, Token,
 };
 
@@ -30,6 +30,8 @@ pub(super) struct Disk {
     pub(super) tpms: BTreeMap<InstanceId, Tpm>,
     has_guard: bool,
     table: GuardTable,
+    /// The last boot of which the agent has heard that it is admitted.
+    admitted: Option<BootId>,
     disk_list: Arc<DiskList>,
     /// The last order that has defined each guest here.
     orders: BTreeMap<InstanceId, Token>,
@@ -40,6 +42,17 @@ impl Machine {
     pub(super) fn has_unseen_arrival(&self, instance: InstanceId) -> bool {
         let has_migrated = self.running.get(&instance).is_some_and(|domain| !domain.details.booted);
         has_migrated && !self.disk.table.arrivals.contains_key(&instance)
+    }
+
+    /// Returns whether the start guard refuses a live migration of a guest to this host.
+    pub(super) fn refuses_migration(&self, domain: &Domain) -> bool {
+        let Some(boot) = self.boot else { return false };
+        if !self.disk.has_guard || !self.disk.table.enforced {
+            return false;
+        }
+        let known = self.disk.table.ownership(&domain.instance, boot).unwrap_or_default();
+        let is_protected = domain.ha_enabled || known.protected;
+        is_protected && !*known.belongs_to_nova && self.disk.admitted.is_some_and(|admitted| admitted != boot)
     }
 
     pub(super) fn definition(&self, instance: InstanceId) -> Option<Domain> {
@@ -98,6 +111,12 @@ impl World {
     pub(in crate::lab) fn store_guard_table(&mut self, host: &HostId, table: GuardTable) {
         if let Some(machine) = self.hosts.get_mut(host) {
             machine.disk.table = table;
+        }
+    }
+
+    pub(in crate::lab) fn store_admission(&mut self, host: &HostId, boot: BootId) {
+        if let Some(machine) = self.hosts.get_mut(host) {
+            machine.disk.admitted = Some(boot);
         }
     }
 
@@ -268,15 +287,6 @@ impl World {
         }
         disk.images.retain(|saved| *saved != instance || !disk.has_guard);
         self.start(host, domain, None);
-        if let Some(machine) = self.hosts.get_mut(host) {
-            machine.migrated_here.insert(instance);
-        }
-    }
-
-    pub(in crate::lab) fn comes_by_migration(&self, host: &HostId, instance: InstanceId) -> bool {
-        let Some(machine) = self.hosts.get(host) else { return false };
-        let has_arrived = machine.running.contains_key(&instance) && machine.migrated_here.contains(&instance);
-        has_arrived || machine.incoming.contains_key(&instance)
     }
 
     pub(in crate::lab) fn save(&mut self, instance: InstanceId) {
