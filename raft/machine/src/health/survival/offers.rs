@@ -65,8 +65,9 @@ pub(super) fn protect_all(site: &SegmentHosts<'_>) -> Option<Advice> {
 }
 
 pub(super) fn release_file_locks(state: &State, site: &SegmentHosts<'_>) -> Option<Advice> {
-    let waits_for_locks =
-        |host: &&Host| state.instances_of(&host.id).any(|guest| guest.locked_files(host).next().is_some());
+    let waits_for_locks = |host: &&Host| {
+        state.instances_of(&host.id).any(|guest| guest.locked_files(host).next().is_some()) || has_server_on_files(host)
+    };
     let is_on = state.switches_of(&site.segment.id).contains(&RecoverySwitch::ReleaseFileLocks);
     if is_on || !site.hosts.iter().any(waits_for_locks) {
         return None;
@@ -74,6 +75,12 @@ pub(super) fn release_file_locks(state: &State, site: &SegmentHosts<'_>) -> Opti
     let pattern = "Guests on NFS and CephFS wait a minute or more for the dead host's locks. To release those at once, \
                    prepare the hosts as /usr/share/doc/quorumfence/deploy/docs/guests/storage.md shows, and run {}.";
     Some(site.offer(pattern, Op::SetRecovery.with("--release-file-locks true")))
+}
+
+/// The log does not know the files of Nova's servers, so any disk outside RBD may be on a file server.
+fn has_server_on_files(host: &Host) -> bool {
+    let Some(servers) = host.agent.as_ref().and_then(|agent| agent.servers()) else { return false };
+    servers.running.iter().any(|id| servers.outside_ceph.contains(id) || servers.disks_of(*id).is_empty())
 }
 
 pub(super) fn for_hangs(site: &SegmentHosts<'_>) -> Vec<Advice> {

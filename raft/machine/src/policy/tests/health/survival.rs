@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::fallback::ceph_identity;
+use crate::guest::{GuestFile, StateKind};
 use crate::health::survival::{Survival, survival};
+use crate::openstack::servers::{PoolImages, ServerList};
 use crate::store::{CephPool, StorageReport, Store, StoreReading};
 
 const FSID: &str = "0a1b2c3d-0000-4000-8000-00000000abcd";
@@ -56,6 +58,31 @@ fn a_folder_is_offered_only_if_all_share_it_and_self_fencing_only_if_all_have_a_
         site.edit_details(number, |details| *details.watchdog = "iTCO_wdt".into());
     }
     assert!(offers(&mut site, "plug").contains("--watchdog-fencing /srv/vms/mailboxes'"));
+}
+
+const RELEASE: &str = "'quorumfence segment recovery default --release-file-locks true'";
+
+#[test]
+fn the_release_of_locks_is_offered_for_a_guest_on_nfs() {
+    let mut site = Site::new();
+    assert_eq!(offers(&mut site, "BMC answers"), "");
+    let mount = "nas:/vms on /srv".into();
+    let disk = GuestFile { kind: StateKind::Disk, path: "/srv/db".into(), mount, is_remote: true };
+    site.edit_guest(|_, details| details.files = vec![disk]);
+    assert!(offers(&mut site, "BMC answers").contains(RELEASE));
+}
+
+#[test]
+fn the_release_of_locks_is_offered_for_a_server_of_nova_unless_its_disks_are_on_rbd() {
+    let mut site = Site::new();
+    let mut servers = ServerList { running: [instance(9)].into(), ..ServerList::default() };
+    site.edit_details(1, |details| *details.servers = Some(servers.clone()));
+    assert!(offers(&mut site, "BMC answers").contains(RELEASE));
+
+    let store = Store::Ceph(CephPool::default());
+    servers.pools.push(PoolImages { store, images: [(instance(9), "disk".into())].into() });
+    site.edit_details(1, |details| *details.servers = Some(servers));
+    assert_eq!(offers(&mut site, "BMC answers"), "");
 }
 
 #[test]
