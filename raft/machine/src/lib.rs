@@ -94,6 +94,7 @@ mod segment;
 mod state;
 mod store;
 pub mod switches;
+pub mod text;
 mod time;
 mod token;
 mod version;

@@ -179,6 +179,8 @@ impl Version {
     pub const GUARDS_DISKS: Self = Self(7);
     /// From this one on segments have recovery switches.
     pub const HAS_SWITCHES: Self = Self(7);
+    /// From this one on a refusal's commands name a guest by its UUID if a shell would change its name.
+    pub(crate) const QUOTES_GUEST_NAMES: Self = Self(7);
     /// From this one on a power-on that a device does not take is repeated.
     pub(crate) const REPEATS_POWER_ON: Self = Self(7);
     /// From this one on disks that no witness can see prevent the fence of a frozen host, and a guest's rest does not.

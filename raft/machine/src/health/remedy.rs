@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::Subject;
 use crate::health::protection::Scope;
+use crate::text::{guest_argument, shell_word};
 
 macro_rules! operations {
     ($($variant:ident = $words:literal, $scope:ident;)*) => {
@@ -126,29 +127,17 @@ impl Remedy {
     }
 }
 
-/// Returns whether a shell takes this for one word, and changes nothing in it.
-fn is_plain_word(word: &str) -> bool {
-    !word.is_empty() && word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter))
-}
-
 /// Writes the command so that it can be pasted into a shell.
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "quorumfence {}", self.operation.words())?;
-        if let Subject::Guest { name, .. } = &self.subject
-            && is_plain_word(name)
-            && !name.starts_with('-')
-        {
-            write!(f, " {name}")?;
+        if let Subject::Guest { id, name } = &self.subject {
+            write!(f, " {}", guest_argument(*id, name))?;
         } else if self.subject != Subject::Cluster {
             write!(f, " {}", self.subject.id())?;
         }
         for argument in &self.arguments {
-            if is_plain_word(argument) {
-                write!(f, " {argument}")?;
-            } else {
-                write!(f, " '{}'", argument.replace('\'', r"'\''"))?;
-            }
+            write!(f, " {}", shell_word(argument))?;
         }
         Ok(())
     }

@@ -357,10 +357,11 @@ fn check_removal(state: &State, host: &Host) -> Result<(), String> {
         // The removal would forget the guest, and nothing would show that it is down.
         let waits_to_start = guest.is_requested_to_run() || state.awaits_start(guest);
         if guest.owner == *name && waits_to_start && state.version() >= Version::KEEPS_WAITING_GUESTS {
+            let argument = state.guest_in_commands(guest);
             let guest = &guest.name;
             return Err(format!(
-                "the protected guest {guest} waits to start on {name}; 'quorumfence instance show {guest}' says why. Drain \
-                 the host once it runs, or give it up with 'quorumfence instance stop {guest}'"
+                "the protected guest {guest} waits to start on {name}; 'quorumfence instance show {argument}' says why. Drain \
+                 the host once it runs, or give it up with 'quorumfence instance stop {argument}'"
             ));
         }
     }

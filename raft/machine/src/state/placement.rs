@@ -14,6 +14,7 @@ use crate::id::{HostId, InstanceId};
 use crate::lifecycle::HostEvent;
 use crate::placement::{LABELS_MAX, Labels, PlacementChange};
 use crate::reply::{Rejected, Reply};
+use crate::text::guest_argument;
 use crate::token::LogIndex;
 use crate::version::Version;
 
@@ -38,6 +39,14 @@ impl State {
             Some(guest) => guest.name.clone(),
             None => id.to_string(),
         }
+    }
+
+    /// Returns how the commands in a refusal name a guest.
+    pub(super) fn guest_in_commands(&self, guest: &Instance) -> String {
+        if self.version() < Version::QUOTES_GUEST_NAMES {
+            return guest.name.clone();
+        }
+        guest_argument(guest.id, &guest.name)
     }
 }
 

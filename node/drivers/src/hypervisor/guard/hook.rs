@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use quorumfence_machine::text::guest_argument;
 use quorumfence_machine::{
     BootId, DiskQuestion, DiskWriter, GuardTable, HostId, InstanceId, Location, Ownership, StartVerdict,
 };
@@ -269,10 +270,8 @@ impl<'a> Hook<'a> {
         )
     }
 
-    /// Commands are meant to be pasted into a shell.
-    fn name_in_commands(&self) -> &str {
-        let is_plain = self.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
-        if is_plain && !self.name.starts_with('-') { &self.name } else { &self.uuid }
+    fn name_in_commands(&self) -> String {
+        guest_argument(self.instance, &self.name)
     }
 
     fn refusal(&self, verdict: &StartVerdict) -> Option<String> {
@@ -282,7 +281,7 @@ impl<'a> Hook<'a> {
         let why = match verdict {
             StartVerdict::Allow => return None,
             StartVerdict::OldDisks | StartVerdict::OldState | StartVerdict::Forgotten => {
-                return Some(format!("{REFUSAL} {}: {}", self.name, leftover_advice(verdict, guest, &move_here)));
+                return Some(format!("{REFUSAL} {}: {}", self.name, leftover_advice(verdict, &guest, &move_here)));
             }
             StartVerdict::Elsewhere(host) => {
                 format!("it belongs to {host} and may be running there. To have it on this host, run '{move_here}'")

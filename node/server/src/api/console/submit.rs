@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use quorumfence_machine::text::shell_word;
 use quorumfence_machine::{Millis, Role};
 use quorumfence_node_client::client::secret;
 use quorumfence_node_client::operation::Outcome;
@@ -190,7 +191,7 @@ pub(super) async fn add_host(request: PageRequest, body: Body) -> Response {
     let creation = CreateJoinToken { role: Role::Agent, ttl: Millis(3_600_000), uses: 1 };
     let page = creation.run(&mut call(&request, &secret()).context("")).await.and_then(|(_, created)| {
         let peers = request.snapshot.members.iter().filter_map(|member| member.peer.as_ref());
-        let controllers = String::from_iter(peers.map(|peer| format!(" --controller '{}'", peer.address.replace('\'', ""))));
+        let controllers = String::from_iter(peers.map(|peer| format!(" --controller {}", shell_word(&peer.address))));
         let token = quorumfence_node_client::view::required_field(created)?.token;
         let steps = vec![
             (

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_machine::protection::Code;
+use quorumfence_machine::text::guest_argument;
 use quorumfence_machine::{GuestAction, Instance, InstanceState, RecoveryStage};
 use quorumfence_node_client::operation::guest::GuestRequest;
 use quorumfence_node_client::operation::{Context, Outcome, read};
@@ -145,7 +146,8 @@ async fn caveat(context: &mut Context, guest: &Instance, action: &GuestAction) -
     if *action == GuestAction::Start {
         let state = read::instance_view(&mut context.client, &Guest::Id(guest.id), false).await.ok()?.state;
         let is_held = state == "paused" || state == "stalled";
-        return is_held.then(|| format!(", but it is {state}; see 'quorumfence instance show {}'", guest.name));
+        let argument = guest_argument(guest.id, &guest.name);
+        return is_held.then(|| format!(", but it is {state}; see 'quorumfence instance show {argument}'"));
     }
     if !matches!(action, GuestAction::Tag(change) if change.enabled == Some(true)) {
         return None;

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::input;
+use quorumfence_machine::text::shell_word;
 use quorumfence_machine::{Platform, Rejected, Rules, Version};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::masakari_import::{Known, Plan};
@@ -125,10 +126,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 fn forecast(rules: &Rules, shared_disks: bool) -> String {
     format!(
-        "quorumfence doctor openstack --restore-states true --ignore-instances-in-error-state {} --evacuate-all-instances {} --metadata-key {:?}{}",
+        "quorumfence doctor openstack --restore-states true --ignore-instances-in-error-state {} --evacuate-all-instances {} --metadata-key {}{}",
         rules.ignore_instances_in_error_state,
         rules.evacuate_all_instances,
-        rules.metadata_key,
+        shell_word(&rules.metadata_key),
         if shared_disks { " --shared-disks" } else { "" }
     )
 }

@@ -163,8 +163,9 @@ fn check_start(state: &State, host: &Host, guest: InstanceId, name: &str) -> Res
             state.guest_name(other)
         ));
     }
-    if state.instance(&guest).is_some_and(|guest| !guest.ha_enabled) {
-        return Err(format!("{name} is not protected; run 'quorumfence instance set {name} --protection on'"));
+    if let Some(unprotected) = state.instance(&guest).filter(|guest| !guest.ha_enabled) {
+        let argument = state.guest_in_commands(unprotected);
+        return Err(format!("{name} is not protected; run 'quorumfence instance set {argument} --protection on'"));
     }
     Ok(())
 }

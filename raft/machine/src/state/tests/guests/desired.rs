@@ -451,6 +451,16 @@ fn a_start_takes_back_a_stop_that_has_not_happened_yet() {
 }
 
 #[test]
+fn a_refusals_commands_name_a_guest_by_its_uuid_if_a_shell_would_run_its_name() {
+    let mut rig = crashed_once();
+    let mut guest = rig.state.instance(&instance(1)).unwrap().clone();
+    guest.name = "Local $(id) guest".into();
+    rig.state.instances.insert(guest.id, guest);
+    let refusal = rig.refused(Change::Host { host: host(1), step: HostStep::Remove }).to_string();
+    assert!(refusal.ends_with(&format!("'quorumfence instance stop {}'", instance(1))), "{refusal}");
+}
+
+#[test]
 fn a_host_is_not_removed_between_two_starts_of_its_guest() {
     let remove = || Change::Host { host: host(1), step: HostStep::Remove };
     let mut rig = crashed_once();
