@@ -5,6 +5,7 @@ use std::fmt;
 use std::io::Write;
 use std::process::ExitCode;
 
+use crate::output::printable;
 use quorumfence_machine::Rejected;
 use quorumfence_proto::status::{self, Detail};
 use tonic::{Code, Status};
@@ -83,8 +84,8 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "error: {}", self.message)?;
-        self.causes.iter().try_for_each(|cause| writeln!(f, "  because: {cause}"))
+        writeln!(f, "error: {}", printable(&self.message))?;
+        self.causes.iter().try_for_each(|cause| writeln!(f, "  because: {}", printable(cause)))
     }
 }
 

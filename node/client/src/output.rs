@@ -5,8 +5,10 @@ pub mod progress;
 pub mod yaml;
 
 use std::io::{self, Write};
+use std::path::Path;
 
 use comfy_table::{ContentArrangement, Table, presets};
+use quorumfence_machine::text::{one_line, shell_word};
 use serde::Serialize;
 
 use self::progress::Pause;
@@ -50,7 +52,7 @@ struct Document<'a, T> {
 pub fn document<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T]) -> String) -> String {
     let document = Document { api_version: API_VERSION, kind: T::KIND, items };
     match format {
-        Format::Table | Format::Wide | Format::Name => text(items),
+        Format::Table | Format::Wide | Format::Name => printable(&text(items)),
         Format::Jsonl => {
             items.iter().map(|item| serde_json::to_string(item).expect("documents have text keys") + "\n").collect()
         }
@@ -89,7 +91,7 @@ pub fn table(columns: &[&str], rows: Vec<Vec<String>>, empty: &str) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(columns.iter().copied());
-    table.add_rows(rows);
+    table.add_rows(rows.iter().map(|row| Vec::from_iter(row.iter().map(|cell| one_line(cell)))));
     table.column_iter_mut().for_each(|column| {
         column.set_padding((0, 2));
     });
@@ -99,7 +101,17 @@ pub fn table(columns: &[&str], rows: Vec<Vec<String>>, empty: &str) -> String {
 /// Returns facts one below the other, their names in one column.
 pub fn facts(facts: &[(&str, String)]) -> String {
     let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0) + 2;
-    facts.iter().map(|(name, value)| format!("{name:width$}{value}\n")).collect()
+    facts.iter().map(|(name, value)| format!("{name:width$}{}\n", one_line(value))).collect()
+}
+
+/// Returns a path as one argument of a command that is offered for pasting.
+pub fn path_argument(path: &Path) -> String {
+    shell_word(&path.to_string_lossy()).into()
+}
+
+/// Returns lines without the control characters by which users' text could steer a terminal.
+pub fn printable(lines: &str) -> String {
+    Vec::from_iter(lines.split('\n').map(one_line)).join("\n")
 }
 
 /// Writes to standard output. A reader that went away (`| head`) is no failure.
@@ -131,6 +143,12 @@ mod tests {
         let rows = vec![vec!["host1".into(), "up".into()], vec!["h2".into(), "fencing".into()]];
         assert_eq!(table(&["HOST", "STATE"], rows, "no hosts"), "HOST   STATE\nhost1  up\nh2     fencing\n");
         assert_eq!(table(&["HOST"], Vec::new(), "no hosts"), "no hosts\n");
+    }
+
+    #[test]
+    fn a_cell_and_a_fact_stay_on_their_line() {
+        assert_eq!(table(&["NAME"], vec![vec!["a\tb\nc".into()]], "none"), "NAME\na b c\n");
+        assert_eq!(facts(&[("reason", "a\nstate  up".into())]), "reason  a state  up\n");
     }
 
     #[test]

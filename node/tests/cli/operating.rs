@@ -7,6 +7,20 @@ use super::enrolling::{MACHINE, enrol, lab_with_a_host};
 use super::lab::{Lab, failed, write};
 
 #[test]
+fn a_reason_with_two_lines_and_a_colour_is_one_plain_line_for_people_and_exact_in_json() {
+    let (lab, _) = Lab::with_one_controller();
+    let reason = "one\nattention   two \u{1b}[31m";
+    lab.must(&["arm", "--reason", "first"]);
+    lab.must(&["disarm", "--reason", reason]);
+    for command in [&["status"][..], &["event", "list"], &["bug-report"]] {
+        let printed = lab.run(command).out;
+        assert!(printed.contains("one attention   two  [31m"), "{printed}");
+        assert!(!printed.contains("one\nattention") && !printed.contains('\u{1b}'), "{printed}");
+    }
+    assert_eq!(lab.items(&["status"])[0]["armedReason"], reason);
+}
+
+#[test]
 fn a_cluster_begins_disarmed_and_every_change_has_a_reason_and_a_name() {
     let (lab, _) = Lab::with_one_controller();
     let status = &lab.items(&["status"])[0];

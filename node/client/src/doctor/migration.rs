@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use quorumfence_machine::protection::Code;
+use quorumfence_machine::text::one_line;
 use quorumfence_machine::{BootId, Host, HostId, Millis, State};
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -80,5 +81,5 @@ async fn connect(uri: &str) -> Result<(), String> {
     }
     let said = String::from_utf8_lossy(&ran.stderr);
     let last = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("virsh fails");
-    Err(last.trim_start_matches("error: ").trim().replace(char::is_control, " "))
+    Err(one_line(last.trim_start_matches("error: ").trim()))
 }

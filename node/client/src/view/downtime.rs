@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use quorumfence_drivers::calendar::month;
 use quorumfence_machine::incident::Incident;
+use quorumfence_machine::text::one_line;
 use quorumfence_machine::{InstanceId, WallMillis};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -49,7 +50,7 @@ impl DowntimeView {
                         incidents: 0,
                         downtime_ms: 0,
                     });
-                    row.name = guest.name.replace(char::is_control, " ");
+                    row.name = one_line(&guest.name);
                     row.incidents += 1;
                     row.downtime_ms = row.downtime_ms.saturating_add(millis);
                 }

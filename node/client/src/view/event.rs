@@ -1,6 +1,7 @@
 //! Events as the command line shows them.
 
 use super::event_filter::{EventStatus, EventType, status_of, type_of};
+use quorumfence_machine::text::one_line;
 use quorumfence_machine::{Event, EventRecord, WallMillis};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -69,6 +70,12 @@ impl EventView {
     /// Returns the event as one line.
     pub fn line(&self) -> String {
         let wall = self.wall.as_deref().unwrap_or("-");
-        format!("{:>6}  {wall:<24}  #{:<6} {:<20} {}\n", self.sequence, self.log_index, self.by, self.message)
+        format!(
+            "{:>6}  {wall:<24}  #{:<6} {:<20} {}\n",
+            self.sequence,
+            self.log_index,
+            self.by,
+            one_line(&self.message)
+        )
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::health::{NAMES_SHOWN, named_of};
 use quorumfence_machine::protection::{Code, Scope};
+use quorumfence_machine::text::one_line;
 use quorumfence_machine::{Actor, WallMillis};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -118,7 +119,7 @@ impl AcceptanceView {
     /// Returns a sentence.
     pub fn description(&self) -> String {
         let until = self.until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default();
-        format!("Accepted by {}{until}: {}", self.by, self.reason)
+        format!("Accepted by {}{until}: {}", self.by, one_line(&self.reason))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use quorumfence_machine::health::named;
 use quorumfence_machine::incident::{AffectedGuest, GuestOutcome, Incident};
+use quorumfence_machine::text::one_line;
 use quorumfence_machine::{EventRecord, InstanceId, WallMillis};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -142,7 +143,7 @@ impl AffectedGuestView {
         };
         Self {
             instance: id.to_string(),
-            name: guest.name.replace(char::is_control, " "),
+            name: one_line(&guest.name),
             protected: guest.is_protected,
             downtime_ms: incident.downtime(guest, now).0,
             ran_twice: incident.ran_twice(guest),

@@ -3,6 +3,7 @@
 mod earlier;
 
 use quorumfence_machine::protection::Code;
+use quorumfence_machine::text::one_line;
 use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Version};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -252,7 +253,8 @@ fn leader(status: &StatusView) -> String {
 /// Returns the status for people.
 pub fn text(status: &StatusView, format: Format) -> String {
     let armed = if status.armed { "armed" } else { "DISARMED: it monitors hosts but fences nothing" };
-    let reason = if status.armed_reason.is_empty() { String::new() } else { format!(" ({})", status.armed_reason) };
+    let reason =
+        if status.armed_reason.is_empty() { String::new() } else { format!(" ({})", one_line(&status.armed_reason)) };
     let rearm =
         status.rearm_in_ms.map_or_else(String::new, |left| format!("; it arms itself in {}", super::age(Some(left))));
     let hosts = &status.hosts;

@@ -3,6 +3,7 @@
 use futures_util::stream::{self, BoxStream};
 use quorumfence_machine::health::present::{Outage, Party, paragraphs};
 use quorumfence_machine::incident::Incident;
+use quorumfence_machine::text::one_line;
 use quorumfence_machine::{Event, EventRecord, State};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
@@ -61,7 +62,7 @@ fn events(state: &State, incident: &Incident) -> Vec<EventRecord> {
             if guest.end.as_ref().is_none_or(|(end, _)| record.wall <= *end) {
                 // The events of Nova's servers have no names.
                 let mut named = record.clone();
-                *named.instance_name = guest.name.replace(char::is_control, " ");
+                *named.instance_name = one_line(&guest.name);
                 events.push(named);
             }
         } else if is_about_absent_host(incident, record) {

@@ -125,7 +125,7 @@ impl Step {
         let lines = Vec::from_iter(printed.lines());
         let skipped = lines.len().saturating_sub(LINES_MAX);
         let note = if skipped > 0 { format!("({skipped} earlier lines are left out)\n") } else { String::new() };
-        format!("===== {}\n{note}{}\n\n", self.title, lines[skipped..].join("\n"))
+        format!("===== {}\n{note}{}\n\n", self.title, output::printable(&lines[skipped..].join("\n")))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Findings, and the list that the checks add them to.
 
+use crate::text::one_line;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -155,7 +156,7 @@ impl Finding {
         Self {
             code,
             subject: subject.into(),
-            text: text.into(),
+            text: one_line(&text.into()),
             plural: code.plural().into(),
             meaning: code.meaning().into(),
             advice: Advice::default(),

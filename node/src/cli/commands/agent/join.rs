@@ -172,7 +172,7 @@ fn next_steps(joined: &Joined, enable: EnableArgs) -> String {
          Repeat --ping for each network of this host. While one address answers, it is not powered off.\n",
         joined.host,
         joined.name,
-        joined.config.display(),
+        output::path_argument(&joined.config),
         joined.host,
     )
 }

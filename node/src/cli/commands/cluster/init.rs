@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use quorumfence_machine::text::shell_word;
 use quorumfence_machine::{ClusterId, ControllerId, HostId, LogIndex};
 use quorumfence_node_client::client::mutation;
 use quorumfence_node_client::output::Printed;
@@ -222,7 +223,7 @@ async fn join_options(args: &Args, role: pb::Role, uses: u32, globals: &Globals)
         let message = "the cluster is created, but made no join token; once it runs, use 'quorumfence token create'";
         Failure { causes: [vec![failure.message], failure.causes].concat(), ..Failure::new(failure.exit, message) }
     })?;
-    Ok(format!("--controller {} --token {}", args.advertise, join_token::token(created)?.expose()))
+    Ok(format!("--controller {} --token {}", shell_word(&args.advertise), join_token::token(created)?.expose()))
 }
 
 /// Returns the options that all controllers should have in common.
@@ -282,9 +283,9 @@ fn next_steps(founded: &ClusterCreated) -> String {
          The operator context holds a secret key; keep {} to yourself.\n",
         founded.name,
         founded.authority,
-        founded.config.display(),
-        founded.context.display(),
-        founded.context.display(),
+        output::path_argument(&founded.config),
+        output::path_argument(&founded.context),
+        output::path_argument(&founded.context),
         founded.context.display(),
     )
 }

@@ -267,7 +267,7 @@ fn start_command(data_dir: &Path) -> String {
     let command = if path == Path::new(paths::CONTROLLER_CONFIG) || !path.exists() {
         "'quorumfence controller run'.".into()
     } else {
-        format!("'quorumfence controller run --config {}'.", path.display())
+        format!("'quorumfence controller run --config {}'.", output::path_argument(&path))
     };
     match config::Controller::load(&path) {
         Ok(config) if config.data_dir.canonicalize().ok() != data_dir.canonicalize().ok() => format!(

@@ -230,6 +230,6 @@ fn next_steps(joined: &Joined, enable: EnableArgs) -> String {
          1. Start it:\n     quorumfence controller run --config {}\n\
          2. Let it vote, from an operator's machine:\n     quorumfence member add {id} --promote --wait\n",
         joined.name,
-        joined.config.display(),
+        output::path_argument(&joined.config),
     )
 }

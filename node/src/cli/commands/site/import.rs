@@ -100,6 +100,7 @@ fn text(Written { site_file, secrets_file, hosts, remarks }: &Written) -> String
     let listed =
         if remarks.is_empty() { listed } else { format!("Check these first; they are also at its top:\n{listed}") };
     format!(
-        "Wrote {hosts} host(s) to {site}, and their secrets to {secrets}.\n{listed}Next:\n  quorumfence site apply {site}\n"
+        "Wrote {hosts} host(s) to {site}, and their secrets to {secrets}.\n{listed}Next:\n  quorumfence site apply {}\n",
+        output::path_argument(site_file)
     )
 }

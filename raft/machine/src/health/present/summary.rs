@@ -1,6 +1,7 @@
 //! The words about the present, which `status`, the console and notifications share. Their length does not depend on
 //! the size of the fleet.
 
+use crate::text::one_line;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Impact, Outage, Party};
@@ -92,11 +93,6 @@ fn guest_list(mut names: Vec<String>) -> String {
     names.truncate(GUESTS_NAMED);
     let list = one_line(&names.join(", "));
     if more == 0 { list } else { format!("{list} and {more} more") }
-}
-
-/// A name must neither forge a line of a message nor control a terminal.
-fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }
 
 /// Explains outages, in their order.
