@@ -41,7 +41,7 @@ impl<E: Environment> Node<E> {
         let id = self.description.controller;
         Err(quorumfence_machine::Rejected::Conflict(format!(
             "the clock of {id} is earlier than the signing of its own certificate, so it signs no other; set its clock, \
-             or if that is right, run 'quorumfence cert renew {id}'"
+             or if that is right, run 'quorumfence cert rotate {id}'"
         ))
         .into())
     }

@@ -68,7 +68,7 @@ pub(super) fn check(state: &State, facts: &ConnectionFacts, findings: &mut Findi
         let finding = Finding::new(Code::ClocksApart, id, text)
             .meaning("Events have wrong times, and this controller signs no certificates.")
             .advise("Set the clock, and check its battery and its time server.", []);
-        findings.add(finding.detail(&format!("If the clock is right, run 'quorumfence cert renew {id}'.")));
+        findings.add(finding.detail(&format!("If the clock is right, run 'quorumfence cert rotate {id}'.")));
     }
 }
 
