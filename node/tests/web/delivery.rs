@@ -57,6 +57,21 @@ fn retry_after_is_honoured() {
 }
 
 #[test]
+fn a_chat_that_refuses_everything_gets_every_message_once_it_is_repaired() {
+    let (site, chat) = (site(), Receiver::start());
+    site.must(&format!("notify set chat --protocol slack --url {} --topic cluster.armed,cluster.disarmed", chat.url));
+    chat.answers(|_| (400, ""));
+    switch(&site, 0..1, 0);
+    let is_refused_alone = |request: &Request| request.body.contains("on#0.") && !request.body.contains("off#0.");
+    eventually("the second message is refused too", || chat.requests().iter().any(is_refused_alone).then_some(()));
+
+    chat.answers(|_| (200, ""));
+    chat.until("off#0.");
+    let all: String = chat.until("on#0.").into_iter().map(|request| request.body).collect();
+    assert_eq!(["off#0.", "on#0."].map(|reason| all.matches(reason).count()), [1, 1]);
+}
+
+#[test]
 fn a_relay_whose_certificate_is_a_cas_gets_advice_that_works() {
     let mut site = Site::start(1);
     let mut test_with = |extensions: &str| {
@@ -152,25 +167,27 @@ mod slow {
         site.must("disarm --reason test");
 
         let refusal =
-            "notification target ops has refused 1 message(s) for left@example.org: it answered 550 5.1.1 no such user";
+            &format!("left@example.org through smtp+starttls://{smtp} failed: it answered 550 5.1.1 no such user");
         let announced = hook.until(refusal).pop().expect("a request").json();
         assert_eq!(
             [&announced["type"], &announced["data"]["finding"]["code"]],
-            [&json!("dev.quorumfence.person.needed"), &json!("notify_refused")]
+            [&json!("dev.quorumfence.person.needed"), &json!("notify_failing")]
         );
         let [mail] = &mails(&site)[..] else { panic!("{:?}", mails(&site)) };
         assert!(mail.contains("X-RcptTo: ops@example.org") && !mail.contains("X-Greeting: ["), "{mail}");
 
         std::fs::remove_file(site.lab.path("slow")).expect("it is there");
-        for (line, code, said) in
-            [("status --check", 4, refusal), ("doctor", 0, refusal), ("notify test ops", 1, "left@example.org")]
-        {
+        for (line, code, said) in [
+            ("status --check", 4, refusal.as_str()),
+            ("doctor", 0, refusal),
+            ("notify test ops", 1, "left@example.org"),
+        ] {
             let ran = site.lab.run(&words(line));
             assert!(ran.code == code && ran.out.contains(said), "{ran:?}");
         }
         assert!(
             !Http::log_in(&site.link(1), None)
-                .until("/", "ops has refused 1 message")
+                .until("/", "550 5.1.1 no such user")
                 .text
                 .contains("Nothing needs a person")
         );

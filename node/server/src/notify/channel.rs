@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::text::one_line;
 use quorumfence_machine::{Millis, NotifyTarget, WallMillis};
 use quorumfence_node_pki::directory::ControllerDescription;
 use quorumfence_proto::pb::{ClearTarget, TargetKind};
@@ -60,7 +61,7 @@ pub(super) enum FailureKind {
     Later(Duration),
     /// It has failed on this message, and may or may not fail on others.
     Error,
-    /// It will never take these messages.
+    /// It refuses these messages, and may refuse all others too.
     Refused,
     /// The same, but it may take fewer at a time.
     TooLarge,
@@ -76,6 +77,11 @@ impl Failure {
     /// Takes a receiver's own words.
     pub(super) fn answered(kind: FailureKind, answer: &str) -> Self {
         Self { kind, why: format!("it answered {}", shortened(one_line(answer).trim(), ANSWER_CHARS_MAX)) }
+    }
+
+    /// Returns whether it says nothing about the message.
+    pub(super) fn is_temporary(&self) -> bool {
+        matches!(self.kind, FailureKind::Later(_))
     }
 
     pub(super) fn retry_after(&self) -> Duration {
@@ -179,10 +185,6 @@ pub(super) fn line(message: &Message) -> String {
         return format!("{}: {}", message.topic, message.text);
     }
     format!("{}: {}", message.topic, one_line(message.plain_text.as_ref().unwrap_or(&message.text)))
-}
-
-pub(super) fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }
 
 /// Returns at most so many characters, the last of which shows that there were more.

@@ -26,7 +26,7 @@ const BATCH_MAX: usize = 100;
 const SKIPPED_MAX: u64 = 1000;
 
 /// After this many errors in a row the next message is tried, to see whether the error is about this one.
-const ERRORS_MAX: u32 = 4;
+const ERRORS_MAX: usize = 4;
 
 /// A delivery that takes longer is shown as failing while it goes on.
 const SLOW: Duration = Duration::from_secs(60);
@@ -145,8 +145,8 @@ struct Recipient<'a, E: Environment> {
     /// When it last heard of an incident that waits, or this leader began its deliveries.
     reminded: Instant,
     pause: Duration,
-    /// Errors that the receiver has answered in a row.
-    errors: u32,
+    /// The rounds in a row in which the receiver has refused a message, or failed on it.
+    errors: usize,
 }
 
 impl<'a, E: Environment> Recipient<'a, E> {
@@ -225,36 +225,54 @@ impl<'a, E: Environment> Recipient<'a, E> {
                     most = part.len() / 2;
                     messages
                 }
-                Err(failure @ Failure { kind: FailureKind::TooLarge | FailureKind::Refused, .. }) => {
-                    self.settle(part, Some(failure));
-                    rest
-                }
-                Err(failure @ Failure { kind: FailureKind::Error, .. }) => self.pass_by(part, rest, failure).await?,
-                Err(failure @ Failure { kind: FailureKind::Later(_), .. }) => return Err(failure),
+                Err(failure) => self.pass_by(part, rest, failure).await?,
             };
         }
         Ok(())
     }
 
-    /// Sets a part aside if its receiver keeps failing on it, and yet accepts the next message. Returns what is left.
+    /// Finds out whether a receiver refuses just this part, and returns what is left to send.
+    ///
+    /// A chat that is switched off refuses everything, with the same status as a bad message. So a message is skipped only
+    /// if it is refused again after a later one was accepted.
     async fn pass_by<'m>(
         &mut self,
         part: &[Message],
         rest: &'m [Message],
         failure: Failure,
     ) -> Result<&'m [Message], Failure> {
-        self.errors += 1;
-        let Some((next, rest)) = rest.split_at_checked(1).filter(|_| self.errors >= ERRORS_MAX) else {
+        if failure.is_temporary() {
             return Err(failure);
-        };
-        self.send(next).await?;
-        // The receiver may have recovered just now.
+        }
+        self.errors += 1;
+        if failure.kind == FailureKind::Error && self.errors < ERRORS_MAX {
+            return Err(failure);
+        }
+        // The next messages may be bad too, so each round tries one more.
+        for (place, later) in rest.chunks(1).take(self.errors).enumerate() {
+            match self.send(later).await {
+                Ok(()) => {
+                    self.send_last_time(part).await?;
+                    for refused in rest[..place].chunks(1) {
+                        self.send_last_time(refused).await?;
+                    }
+                    self.settle(later, None);
+                    return Ok(&rest[place + 1..]);
+                }
+                Err(other) if other.is_temporary() => return Err(other),
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
+    /// Sends a part that was refused before, because its receiver may have been repaired just now.
+    async fn send_last_time(&mut self, part: &[Message]) -> Result<(), Failure> {
         match self.send(part).await {
-            Err(failure @ Failure { kind: FailureKind::Later(_), .. }) => return Err(failure),
+            Err(failure) if failure.is_temporary() => return Err(failure),
             result => self.settle(part, result.err()),
         }
-        self.settle(next, None);
-        Ok(rest)
+        Ok(())
     }
 
     async fn send(&self, part: &[Message]) -> Result<(), Failure> {

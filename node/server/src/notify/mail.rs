@@ -10,6 +10,7 @@ use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
 use quorumfence_machine::address::without_brackets;
+use quorumfence_machine::text::one_line;
 use quorumfence_node_pki::directory::ControllerDescription;
 use quorumfence_proto::pb::ClearTarget;
 use reqwest::Url;
@@ -17,7 +18,7 @@ use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
-use super::channel::{Failure, FailureKind, line, one_line, shortened};
+use super::channel::{Failure, FailureKind, line, shortened};
 use super::message::{Message, TOPICS};
 use crate::service::view::instant;
 
@@ -146,8 +147,8 @@ impl Relay {
     }
 }
 
-/// A mail is given up only if the server clearly refuses its recipient or its content. The same codes also refuse a
-/// relay, a sender or a greeting, and that mail is sent once the target or the server is corrected.
+/// A mail counts as refused only if the server clearly refuses its recipient or its content. The same codes also refuse a
+/// relay, a sender or a greeting.
 fn kind(code: u16, words: &str) -> FailureKind {
     let is_about_mail = ["5.1.1", "5.1.3", "5.1.6", "5.2.1", "5.6."].iter().any(|status| words.starts_with(status));
     let is_about_setup = ["relay", "sender"].iter().any(|word| words.to_lowercase().contains(word));
