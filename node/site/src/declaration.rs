@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use quorumfence_drivers::fencing::Registration;
 use quorumfence_drivers::fencing::agent::{AGENT_OPTION, is_outlet};
 use quorumfence_machine as machine;
+use quorumfence_machine::address::without_brackets;
 use quorumfence_node_client::operation::access::heartbeat_interval;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::site_host::{Addresses, Levels};
@@ -44,7 +45,10 @@ pub(crate) fn host(
     Ok(pb::SiteHost {
         host: host.name.to_string(),
         segment: host.segment.as_ref().or(defaults.segment.as_ref()).map(Name::to_string).unwrap_or_default(),
-        pings: host.ping.clone().map(|list| Addresses { addresses: list.0 }),
+        pings: host
+            .ping
+            .as_ref()
+            .map(|list| Addresses { addresses: list.0.iter().map(|ping| without_brackets(ping).into()).collect() }),
         health_checks: host.health.clone().map(|list| Addresses { addresses: list.0 }),
         fencing: levels.map(|levels| Levels { levels }),
         compute_name: host.compute_name.clone(),

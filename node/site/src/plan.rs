@@ -6,7 +6,7 @@ mod rules;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use quorumfence_machine::{Labels, Rejected, Version};
+use quorumfence_machine::{Labels, NOTIFY_TARGETS_MAX, Rejected, Version};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::operation::fence::Vouch;
 use quorumfence_node_client::operation::host::HostOperation;
@@ -286,6 +286,15 @@ impl Planner<'_> {
         let Some(targets) = &self.site.notifications else { return Ok(()) };
         let known = self.current.targets.iter().map(|known| known.id.clone());
         self.undeclared("notification", targets.iter().map(|target| &target.name), known, &Call::RemoveTarget);
+        let kept = self.items.iter().filter(|item| item.kind == "notification" && item.action == Action::Keep).count();
+        let total = targets.len() + kept;
+        if total > NOTIFY_TARGETS_MAX {
+            self.mistakes.push(format!(
+                "notifications: the cluster would have {total} targets, and the limit is {NOTIFY_TARGETS_MAX}; take some \
+                 out of the file, or remove those that it lacks with --prune"
+            ));
+            return Ok(());
+        }
         for target in targets {
             let request = match declaration::target(target, self.secrets) {
                 Ok(request) => request,

@@ -63,6 +63,27 @@ fn outlet(lab: &Lab, name: &str) -> String {
     format!("{{level: 2, agent: fence_dummy, options: {{status_file: '{}'}}}}", lab.path(name).display())
 }
 
+fn chats(count: u32) -> String {
+    (1..=count).map(|number| format!("{{name: c{number}, protocol: slack, url: 'http://127.0.0.1:9/'}},")).collect()
+}
+
+#[test]
+fn targets_that_stay_count_towards_the_limit_in_a_dry_run_too() {
+    let (lab, _) = Lab::with_one_controller();
+    lab.must(&["notify", "set", "old", "--protocol", "slack", "--url", "http://127.0.0.1:9/"]);
+    write(&lab.path("site.yaml"), &format!("notifications: [{}]", chats(16)));
+    let exit = |flags: &[&str]| lab.run(&[&["--yes", "site", "apply", "site.yaml"], flags].concat()).code;
+    assert_eq!([exit(&["--dry-run"]), exit(&[]), exit(&["--prune"])], [2, 2, 0]);
+}
+
+#[test]
+fn a_ping_address_in_brackets_is_read_without_them() {
+    let (lab, _) = Lab::with_one_controller();
+    write(&lab.path("site.yaml"), "segments: [{name: s}]\nhosts: [{name: a, segment: s, ping: '[::1]'}]");
+    let planned = lab.run(&["site", "apply", "site.yaml", "--dry-run"]);
+    assert!(planned.code == 0 && planned.out.contains("::1"), "{planned:?}");
+}
+
 #[test]
 #[ignore = "needs ipmi_sim"]
 fn a_file_with_a_mistake_changes_nothing_and_names_the_line() {
@@ -95,6 +116,8 @@ fn a_file_with_a_mistake_changes_nothing_and_names_the_line() {
             "notifications: [{name: n, protocol: webhook, url: 'https://hook.example'}]".into(),
             "line 6: notification n: a webhook needs",
         ),
+        ("segments: [{name: c, shared_storage: '/srv/a,/srv/b'}]".into(), "write [/srv/a,/srv/b]"),
+        (format!("notifications: [{}]", chats(17)), "would have 17 targets, and the limit is 16"),
         ("cluster: production".into(), "it is for cluster production, and this is lab"),
         (format!("#{}", "x".repeat(8 << 20)), "larger than the limit of 8388608 bytes"),
     ] {

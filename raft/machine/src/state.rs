@@ -66,6 +66,7 @@ pub(crate) use host::admission_waits_for;
 pub use host::{CastVote, Host, HostState, Maintenance};
 use indexed::Indexed;
 pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
+pub use integration::TARGETS_MAX as NOTIFY_TARGETS_MAX;
 pub use placement::broken::BrokenRule;
 pub use placement::eligibility::{Obstacle, obstacle, pinned, storage_obstacle, store_needs};
 pub(crate) use recovery::{awaited_inventories, confirmed_host, may_run_on};

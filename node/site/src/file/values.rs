@@ -198,7 +198,12 @@ impl<'de> Deserialize<'de> for List {
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a text or a list of them")
             }
-            fn visit_str<E>(self, text: &str) -> Result<List, E> {
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<List, E> {
+                // The flags split at commas, so people write that here too. It would pass for a single path.
+                let is_path = |part: &str| part.trim_start().starts_with('/');
+                if text.contains(',') && text.split(',').all(is_path) {
+                    return Err(E::custom(format!("several paths need a list; write [{text}]")));
+                }
                 Ok(List(vec![text.into()]))
             }
             fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<List, A::Error> {

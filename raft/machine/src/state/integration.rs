@@ -19,7 +19,7 @@ use crate::time::WallMillis;
 const TOKENS_MAX: usize = 256;
 
 /// At most this many notification targets exist. Each commits a cursor of its own.
-const TARGETS_MAX: usize = 16;
+pub const TARGETS_MAX: usize = 16;
 
 impl State {
     /// Returns the API tokens, by name.
