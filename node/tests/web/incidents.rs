@@ -65,6 +65,23 @@ mod slow {
 
     #[test]
     #[ignore = "needs ipmi_sim"]
+    fn during_the_wait_for_a_pulled_plug_the_overview_counts_its_host_out_and_promises_no_recovery() {
+        let mut site = Site::start(1);
+        site.add_hosts_with(UNPROTECTED);
+        site.enrol(&[1, 2, 3]);
+        site.must("arm --reason test --despite test-driver");
+        let session = Http::log_in(&site.link(1), None);
+        session.until("/", ">3 of 3<");
+
+        let agent = site.hosts[&2].1;
+        stop_bmc(&mut site, 2);
+        site.lab.kill(agent);
+        let page = session.until("/", "cannot prove that it is off").text;
+        assert!(page.contains(">2 of 3<") && !page.contains("are then recovered"), "{page}");
+    }
+
+    #[test]
+    #[ignore = "needs ipmi_sim"]
     fn a_fence_that_gives_up_is_told_with_its_guests_and_is_one_record_everywhere() {
         let mut site = Site::start(3);
         site.add_hosts_with(UNPROTECTED);

@@ -34,7 +34,7 @@ pub(super) fn check(state: &State, inputs: &Inputs, connections: &ConnectionFact
         let has_agent = host.agent_joined || host.agent.is_some();
         let condition = if has_agent { conditions.get(&host.id).copied() } else { None };
         if let Some(condition) = condition {
-            let finding = of_condition(state, host, condition, clock, &mut cache);
+            let finding = of_condition(state, inputs, host, condition, clock, &mut cache);
             findings.add(if is_beyond_its_devices(state, inputs, host) {
                 ask_for_confirmation(finding)
             } else if let Some((address, why)) = doubtful_ping(host, connections).filter(|_| condition.kind == ConditionKind::Degraded) {
@@ -114,6 +114,7 @@ fn host_is(code: Code, host: &Host, lasted: Option<Millis>) -> Finding {
 
 fn of_condition(
     state: &State,
+    inputs: &Inputs,
     host: &Host,
     condition: HostCondition,
     clock: ClusterTime,
@@ -149,7 +150,7 @@ fn of_condition(
             "It gets guests only as a last resort. Once it is repaired, run {}.",
             [Op::SetHost.with("--end-quarantine")],
         ),
-        ConditionKind::Silent | ConditionKind::Off => advise_on_silence(state, host, finding, lasted, cache),
+        ConditionKind::Silent | ConditionKind::Off => advise_on_silence(state, inputs, host, finding, lasted, cache),
     };
     // Arming would get a host fenced that misses heartbeats and has no fence yet.
     if !is_stop && urgency > Urgency::Note && matches!(host.state, HostState::Up { .. } | HostState::Lost { .. }) {
@@ -171,6 +172,10 @@ fn is_beyond_its_devices(state: &State, inputs: &Inputs, host: &Host) -> bool {
     if fence.stage == Stage::NeedsHuman || state.fence_hold(fence).is_some() || has_fallback(state, host) {
         return false;
     }
+    devices_fail_everywhere(inputs, host)
+}
+
+fn devices_fail_everywhere(inputs: &Inputs, host: &Host) -> bool {
     let controllers = &inputs.observations.controllers;
     !controllers.is_empty() && controllers.values().all(|seen| seen.why_unfenceable(host).is_some())
 }
@@ -194,7 +199,14 @@ fn confirm_dead() -> Remedy {
     Op::ConfirmDead.with("--reason checked")
 }
 
-fn advise_on_silence(state: &State, host: &Host, finding: Finding, lasted: Millis, cache: &mut LimitCache) -> Finding {
+fn advise_on_silence(
+    state: &State,
+    inputs: &Inputs,
+    host: &Host,
+    finding: Finding,
+    lasted: Millis,
+    cache: &mut LimitCache,
+) -> Finding {
     if let Some(fence) = host.fence().and_then(|token| state.fence(&token))
         && state.fence_hold(fence).is_none()
     {
@@ -244,6 +256,10 @@ fn advise_on_silence(state: &State, host: &Host, finding: Finding, lasted: Milli
         finding.advise("If you know that it is dead, run {}.", [fence]).preface(&sentence)
     } else if finding.needs_person() {
         finding.advise("{} says why it is not fenced. If it is dead, run {}.", [Op::ExplainHost.plain(), fence])
+    } else if devices_fail_everywhere(inputs, host) && !has_fallback(state, host) {
+        let advice = "Its BMC or other fencing device fails too, so the cluster cannot prove that it is off. If it does not \
+                      come back, its guests wait until you have seen that it is off, and run {}.";
+        finding.advise(advice, [confirm_dead()])
     } else {
         finding.advise(
             "It may be fenced if this lasts, and its guests are then recovered. If you are working on it, run {}.",

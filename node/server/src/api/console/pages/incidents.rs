@@ -33,7 +33,7 @@ fn stage(stage: IncidentStage) -> Cell {
 }
 
 const COLUMNS: [&str; 6] = ["Incident", "Stage", "Host", "Began (UTC)", "Cause", "Recovered after"];
-const NONE: &str = "No host has failed.";
+const NONE: &str = "There is no incident.";
 
 fn row(incident: &Incident, outages: &BTreeMap<u64, Vec<&Outage>>) -> Vec<Cell> {
     let number = incident.number;

@@ -1,7 +1,8 @@
 //! The overview: which guests are down, the fleet, and then whether the cluster protects it.
 
-use quorumfence_machine::protection::Outlook;
-use quorumfence_machine::{Cluster, Destination, Event, State, health};
+use quorumfence_machine::health::Finding;
+use quorumfence_machine::protection::{Code, Outlook};
+use quorumfence_machine::{Cluster, Destination, Event, Host, State, health};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::protection::{ProtectionView, TallyView};
 use quorumfence_proto::pb;
@@ -22,7 +23,7 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         live_servers.iter().filter_map(|server| Some((server, snapshot.protection.why_server_stays(server)?))),
     );
     let running = state.instances().filter(|row| row.state.dies_with_its_owner()).count() + live_servers.len();
-    let up = state.hosts().filter(|host| host.up_boot().is_some()).count();
+    let up = state.hosts().filter(|host| is_up_and_heard(snapshot, host)).count();
     let all = state.hosts().count();
     let summary = snapshot.protection.summary();
     let stats = vec![
@@ -64,6 +65,12 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         Vec::from_iter((!cluster.armed || cluster.storm.is_some()).then(|| ActionKind::Form.to("Arm", "/cluster/arm")));
     actions.extend(cluster.armed.then(|| ActionKind::Form.to("Disarm", "/cluster/disarm")));
     Ok(Page { actions, ..Page::new("Overview", blocks) })
+}
+
+/// The log has a silent host as up until the wait for it is over.
+fn is_up_and_heard(snapshot: &Snapshot, host: &Host) -> bool {
+    let is_absence = |problem: &Finding| matches!(problem.code, Code::Silent | Code::Off | Code::Rebooting);
+    host.up_boot().is_some() && !snapshot.protection.problems_of(&host.id).iter().any(is_absence)
 }
 
 /// Returns whether an event is one of many steps towards another, which says what has happened.
@@ -110,19 +117,17 @@ fn quorum(snapshot: &Snapshot) -> Stat {
 }
 
 fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
-    let mut guests = snapshot.protection.health.assessment.guests.iter();
-    let blocked = guests.find_map(|(id, guest)| {
+    let blocked = snapshot.protection.health.assessment.guests.values().find(|guest| {
         let is_up = snapshot.state.host(&guest.host).is_some_and(|host| host.up_boot().is_some());
-        let is_blocked = is_up && cluster.armed && matches!(guest.forecast.overall(), Outlook::Blocked(_));
-        Some((guest, snapshot.protection.obstacle(*id).filter(|_| is_blocked)?))
+        is_up && cluster.armed && matches!(guest.forecast.overall(), Outlook::Blocked(_))
     });
     let (value, detail) = match health::losses(&snapshot.state, &snapshot.tolerances)
         .into_iter()
         .min_by_key(|(_, losses)| losses.count)
     {
         _ if snapshot.is_stale => (Tone::Bad.cell(0), "until the quorum is back".into()),
-        _ if let Some((guest, why)) = blocked => {
-            (Tone::Warn.cell(0), format!("the loss of {} would leave {} down: {}", guest.host, guest.name, why.text))
+        _ if let Some(guest) = blocked => {
+            (Tone::Warn.cell(0), format!("the loss of {} would leave {} down", guest.host, guest.name))
         }
         None if snapshot.state.hosts().any(|host| host.enrolment.is_some()) => {
             (Tone::Idle.cell("-"), "it is being computed".into())

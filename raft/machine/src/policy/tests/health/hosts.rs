@@ -95,6 +95,14 @@ fn a_host_without_a_device_is_unfenceable_only_if_it_has_no_fallback_either() {
 }
 
 #[test]
+fn a_silent_host_whose_bmc_is_silent_too_is_promised_no_recovery() {
+    let mut site = unclear(Uncertainty::Waiting);
+    assert!(advice(site.wait(2), Code::Silent).contains("its guests are then recovered"));
+    (1..=3).for_each(|voter| site.break_bmc(voter, 1));
+    assert!(advice(&mut site, Code::Silent).contains("cannot prove that it is off"));
+}
+
+#[test]
 fn a_fence_whose_devices_fail_asks_for_a_confirmation_at_once_and_of_no_other_host() {
     let mut site = Site::new();
     site.rig.decide(1);
