@@ -179,7 +179,7 @@ impl StorageAccess for Stores {
     }
 
     async fn release_client(&self, boot: BootId, client: &FileClient) -> Result<(), String> {
-        file_clients::release(boot, client).await
+        self.file_servers.release(boot, client).await
     }
 
     fn retain(&self, stores: &BTreeSet<Store>) {

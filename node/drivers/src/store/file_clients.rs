@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorumfence_machine::BootId;
 use quorumfence_machine::file_locks::FileClient;
+use tokio::sync::Mutex;
 
 use crate::hypervisor::mounts::{Mount, Mounts};
 use crate::order::ClientCheck;
@@ -34,6 +35,8 @@ enum Error {
 #[derive(Debug, Default)]
 pub(super) struct FileServers {
     sessions: SingleFlight<String, Result<FileClient, Error>>,
+    /// Held during an eviction. Each takes several processes, and many at once would all run out of time on a busy host.
+    evicting: Mutex<()>,
 }
 
 impl FileServers {
@@ -62,6 +65,21 @@ impl FileServers {
         Some(checks)
     }
 
+    /// Has a server drop a client of a boot that has ended. One that it does not know any more counts as dropped.
+    pub(super) async fn release(&self, boot: BootId, client: &FileClient) -> Result<(), String> {
+        let released = match client {
+            FileClient::Nfs { server, minor_version, node_name } => {
+                let identity = nfs::Identity { boot, minor_version: *minor_version, node_name };
+                in_time(async { nfs::release(address(server)?, &identity).await }).await
+            }
+            FileClient::CephFs { fsid, session } => {
+                let _turn = self.evicting.lock().await;
+                in_time(cephfs::evict(fsid, *session)).await
+            }
+        };
+        released.map_err(|(Error::Unanswered(why) | Error::Refused(why))| why)
+    }
+
     async fn client_of(&self, mount: &Mount) -> Result<FileClient, Error> {
         if mount.kind.starts_with("nfs") {
             return nfs::client_of(mount);
@@ -83,19 +101,6 @@ async fn verify(boot: BootId, client: &FileClient) -> Result<(), Error> {
         }
     })
     .await
-}
-
-/// Has a server drop a client of a boot that has ended. One that it does not know any more counts as dropped.
-pub(super) async fn release(boot: BootId, client: &FileClient) -> Result<(), String> {
-    let released = in_time(async {
-        match client {
-            FileClient::Nfs { server, minor_version, node_name } => {
-                nfs::release(address(server)?, &nfs::Identity { boot, minor_version: *minor_version, node_name }).await
-            }
-            FileClient::CephFs { fsid, session } => cephfs::evict(fsid, *session).await,
-        }
-    });
-    released.await.map_err(|(Error::Unanswered(why) | Error::Refused(why))| why)
 }
 
 async fn in_time(call: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {

@@ -87,8 +87,8 @@ async fn ceph(words: &[&str]) -> Result<String, Error> {
     let is_denied = ["EACCES", "EPERM", "[errno 1]", "[errno 2]", "[errno 13]"].iter().any(|code| why.contains(code));
     Err(if is_denied {
         Error::Refused(format!(
-            "Ceph refuses client.{USER} ({why}); give it the capabilities mon 'allow r' mds 'allow *', and let the \
-             agent read /etc/ceph/ceph.client.{USER}.keyring"
+            "Ceph refuses client.{USER} ({why}); let the agent read /etc/ceph/ceph.client.{USER}.keyring, and give that \
+             user the capabilities mon 'allow r' mds 'allow *' with 'ceph auth caps'"
         ))
     } else {
         Error::Unanswered(format!("'ceph' fails: {why}"))
