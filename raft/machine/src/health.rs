@@ -20,6 +20,7 @@ pub(crate) mod assessment;
 mod checks;
 mod desired;
 mod digests;
+mod file_locks;
 mod finding;
 mod guests;
 mod hosts;

@@ -12,11 +12,15 @@ use utoipa::ToSchema;
 
 pub use self::partial::PartialOutlookView;
 use super::instance::InstanceView;
+use super::problem::span;
 use super::protection::{ForecastView, OutlookView};
 use super::rule::breaking;
 use super::server::{ServerView, stale_list};
 use crate::output::{Printed, table};
 use crate::{Exit, Failure};
+
+/// A guest that would start this long after its host's fence has the wait in its row.
+const LONG_WAIT_MS: u64 = 30_000;
 
 /// What would follow the death of one host.
 #[derive(Debug, Serialize, ToSchema)]
@@ -143,6 +147,13 @@ impl LossView {
         self.is_fenced() && guest.target.is_some() && obstacle(guest.forecast.as_ref()).is_none()
     }
 
+    /// Says how long after the fence a guest would start, if it has to wait for a lock or for other guests.
+    fn long_wait(&self, guest: &FateView) -> Option<String> {
+        let fenced_after = self.fence.as_ref()?.power_loss.after_ms?;
+        let wait = guest.forecast.as_ref()?.power_loss.after_ms?.saturating_sub(fenced_after);
+        (wait >= LONG_WAIT_MS).then(|| format!(" about {} after the fence", span(wait)))
+    }
+
     /// The same for one of its servers.
     pub fn is_evacuated(&self, server: &InstanceView) -> bool {
         self.is_fenced() && server.is_protected() && obstacle(server.forecast.as_ref()).is_none()
@@ -194,7 +205,9 @@ impl LossView {
         match (&guest.target, obstacle(guest.forecast.as_ref())) {
             (Some(target), _) if self.held.is_some() => format!("would wait, then start on {target}{breaking}"),
             (Some(_), Some(outlook)) if self.is_fenced() => outlook.description("recovered"),
-            (Some(target), _) => format!("would start on {target}{breaking}"),
+            (Some(target), _) => {
+                format!("would start on {target}{}{breaking}", self.long_wait(guest).unwrap_or_default())
+            }
             (None, _) => format!("would stay down: {}", guest.why.as_deref().unwrap_or_default()),
         }
     }

@@ -55,6 +55,7 @@ fn doctor_names_a_host_that_could_not_evict_and_its_guest_is_forecast_to_wait() 
     site.doctor_says("Ceph refuses client.quorumfence-agent");
     site.doctor_says("the file locks of host2 would not be released");
     until(|| site.forecast_seconds("db"), |seconds| *seconds > Some(60));
+    site.says("whatif host2", " s after the fence");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     ConnectionFacts, Finding, Findings, Inputs, Operation as Op, ProbeFailure, RESTART_GRACE, Remedy, Subject, Urgency,
-    named,
+    file_locks, named,
 };
 use crate::command::{Uncertainty, Verdict};
 use crate::health::protection::Code;
@@ -60,7 +60,7 @@ pub(super) fn check(state: &State, inputs: &Inputs, connections: &ConnectionFact
         // Without heartbeats, what the agent last reported is stale.
         let is_reporting = host.up_boot().is_some() || host.to_be_fenced_for(PartialFailure::Storage).is_some();
         if is_reporting && matches!(kind, None | Some(ConditionKind::Quarantined)) {
-            found.extend(silent_hypervisor(inputs, host));
+            found.extend(silent_hypervisor(state, inputs, host));
             found.extend(of_monitors(host));
             if let Some(finding) = missed_by_some(state, inputs, host) {
                 found.push(if has_common_cause { advise_on_common_cause(finding) } else { finding });
@@ -358,7 +358,7 @@ fn crashing_agent(inputs: &Inputs, host: &Host) -> Option<Finding> {
     Some(finding.advise("Read 'journalctl --unit quorumfence-agent' on {name}.", []))
 }
 
-fn silent_hypervisor(inputs: &Inputs, host: &Host) -> Option<Finding> {
+fn silent_hypervisor(state: &State, inputs: &Inputs, host: &Host) -> Option<Finding> {
     // libvirt answers nothing while it waits for a stalled QEMU to end.
     if host.is_stopping_stalled_guests(inputs.observations.clock) {
         return None;
@@ -366,7 +366,17 @@ fn silent_hypervisor(inputs: &Inputs, host: &Host) -> Option<Finding> {
     // An agent that keeps crashing also reports its hypervisor as down, and has its own finding.
     let current = inputs.checks_of(host).filter(|(_, checks)| !checks.is_unheard && !checks.is_crash_looping);
     let lasted = current.filter_map(|(_, checks)| checks.hypervisor_down_for).max()?;
-    let finding = host_is(Code::HypervisorDown, host, Some(lasted)).urgency(Urgency::within(RESTART_GRACE - lasted));
+    let finding = host_is(Code::HypervisorDown, host, Some(lasted));
+    if let Some((guest, left)) = file_locks::start_on(state, &host.id, inputs.observations.clock) {
+        let starting =
+            format!("It is starting {}, whose disk the file server still keeps for {}.", guest.name, guest.owner);
+        let advice =
+            "libvirt may answer nothing until the server gives that disk up, so wait. Its other guests keep running.";
+        return Some(
+            finding.urgency(Urgency::within(left.max(RESTART_GRACE - lasted))).advise(advice, []).preface(&starting),
+        );
+    }
+    let finding = finding.urgency(Urgency::within(RESTART_GRACE - lasted));
     Some(finding.advise("Run 'virsh list' on {name}, and restart libvirtd if that fails.", []))
 }
 

@@ -307,6 +307,9 @@ impl<'a> Builder<'a> {
             Some(finding) if self.state.outage_of(id).is_some_and(|outage| outage.attempts.failing_since.is_some()) => {
                 (finding.clone(), Party::Cluster)
             }
+            Some(finding) if guest.is_some_and(|guest| self.state.waits_for_lock(guest)) => {
+                (finding.clone(), Party::Cluster)
+            }
             None if guest.is_none() && waits_for_nova(self.state, host) => {
                 let text = format!("{name} waits for Nova, which does not list the servers of {}", host.id);
                 let advice =

@@ -8,6 +8,7 @@ mod until_version_6;
 
 use std::collections::BTreeMap;
 
+use super::file_locks;
 use crate::command::Parking;
 use crate::desired::OutageCause;
 use crate::id::{HostId, InstanceId};
@@ -156,11 +157,9 @@ impl State {
     ) -> Option<String> {
         match stage {
             RecoveryStage::Parked(why) => Some(format!("it is parked: {}", why.explained(parked_reason))),
-            RecoveryStage::Assigned(order) if self.waits_for_lock(guest) => Some(format!(
-                "it waits for a lock on its disk, and starts on {} when that ends; a dead host's lock lasts about 90 s on \
-                 NFS 4, and on NFS 3 until that host boots",
-                order.host
-            )),
+            RecoveryStage::Assigned(order) if self.waits_for_lock(guest) => {
+                Some(file_locks::why_locked(self, guest, &order.host))
+            }
             RecoveryStage::Assigned(order) => Some(format!("it is being started on {}", order.host)),
             RecoveryStage::Waiting | RecoveryStage::Refused { .. } => {
                 if self.holding_rule(guest).is_some() {

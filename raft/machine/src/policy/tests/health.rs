@@ -2,6 +2,7 @@
 
 mod checks;
 mod digests;
+mod file_locks;
 mod hosts;
 mod present;
 mod properties;
