@@ -63,7 +63,7 @@ fn a_guest_migrates_to_a_fenced_host_only_once_that_is_admitted_again() {
     host.set_command(&format!("for _ in $(seq 600); do [ -e {go} ] || sleep 0.1; done\n{command}")).unwrap();
     site.boot(2);
     let migration = format!("virsh migrate --live web '{}' tcp://{}", host.libvirt_uri(), host.address());
-    has(&site.sh(source, &format!("! {migration} 2>&1")), "has not admitted that host since it booted");
+    has(&site.sh(source, &format!("! {migration} 2>&1")), "the agent of that host does not answer");
     has(&site.sh(source, "virsh domstate web"), "running");
     has(&site.sh(2, "virsh domstate web"), "shut off");
 
@@ -72,4 +72,22 @@ fn a_guest_migrates_to_a_fenced_host_only_once_that_is_admitted_again() {
     site.runs_on("web", &[2]);
     has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
     site.turns_green();
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn no_guest_migrates_to_a_host_whose_agent_is_cut_off_from_the_controllers() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    // The host still answers pings, so it is not fenced.
+    site.sh(
+        2,
+        "nft 'add table inet cut; add chain inet cut out { type filter hook output priority 0; }
+                     add rule inet cut out tcp dport 7421-7423 drop'",
+    );
+    let target = site.host(2);
+    let migration = format!("! virsh migrate --live web '{}' tcp://{} 2>&1", target.libvirt_uri(), target.address());
+    has(&site.sh(1, &migration), "reaches no quorum of controllers");
+    has(&site.sh(1, "virsh domstate web"), "running");
+    assert_eq!(site.sh(2, "virsh list --name").trim(), "");
 }

@@ -32,6 +32,10 @@ pub const OVERRIDE_LIFE: Duration = Duration::from_secs(600);
 /// `prepare` follows `migrate` within one call of libvirt, which may first have to probe QEMU.
 const INCOMING_LIFE: Duration = Duration::from_secs(30);
 
+/// A migration waits for a quorum for longer than an election takes. The agent takes up to a second for each try.
+const QUORUM_TRIES: u32 = 6;
+const QUORUM_PAUSE: Duration = Duration::from_millis(750);
+
 /// The XML namespace of the stamp `<incoming id='…'/>`.
 const STAMP_NAMESPACE: &str = "https://quorumfence.dev/xmlns/incoming/1";
 
@@ -117,7 +121,7 @@ impl<'a> Hook<'a> {
     fn prepare(&self, table: &GuardTable) -> io::Result<Option<String>> {
         let stored = table.ownership(&self.instance, self.boot);
         if self.take_incoming()? {
-            return if self.is_protected(stored.as_ref()) { self.prepare_migration() } else { Ok(None) };
+            return if self.is_protected(stored.as_ref()) { self.prepare_migration(stored.as_ref()) } else { Ok(None) };
         }
         let is_in_doubt = stored.as_ref().is_some_and(Ownership::is_server_in_doubt);
         let answer = self.ask_agent(&self.instance.0, if is_in_doubt { SERVER_ANSWER_TIMEOUT } else { ANSWER_TIMEOUT });
@@ -157,28 +161,40 @@ impl<'a> Hook<'a> {
     }
 
     /// Handles the live migration of a protected guest to this host.
-    ///
-    /// Before it admits a host, the cluster stops whatever runs there and seems to run elsewhere too. It cannot tell a
-    /// guest that has just migrated from a second copy, and may not even hear of it before it recovers that guest.
-    fn prepare_migration(&self) -> io::Result<Option<String>> {
-        let belongs_to_nova = self.checked_xml.is_none();
-        if !belongs_to_nova && self.files.awaits_admission(self.boot) {
-            if !self.is_overridden() {
-                return Ok(Some(self.migration_refusal()));
-            }
+    fn prepare_migration(&self, known: Option<&Ownership>) -> io::Result<Option<String>> {
+        let belongs_to_nova = self.checked_xml.is_none() || known.is_some_and(|known| *known.belongs_to_nova);
+        if self.is_overridden() {
             self.end_override()?;
+        } else if !belongs_to_nova && let Some(why) = self.why_arrival_is_unsafe() {
+            return Ok(Some(self.migration_refusal(why)));
         }
         self.set_image_aside()?;
         Ok(None)
     }
 
-    fn migration_refusal(&self) -> String {
+    /// The cluster must hear of a guest that arrives, or it would start a second copy if the source died. And a host that
+    /// is not admitted yet has its arrivals stopped, because they cannot be told from second copies.
+    fn why_arrival_is_unsafe(&self) -> Option<&'static str> {
+        for _ in 0..QUORUM_TRIES {
+            match self.ask_agent(&self.instance.0, ANSWER_TIMEOUT) {
+                Ok(GuardAnswer::Confirmed(_)) if self.files.awaits_admission(self.boot) => {
+                    return Some("the cluster has not admitted that host since it booted");
+                }
+                Ok(GuardAnswer::Confirmed(_)) => return None,
+                Ok(GuardAnswer::NoQuorum | GuardAnswer::Ordered { .. }) => std::thread::sleep(QUORUM_PAUSE),
+                Err(_) => return Some("the agent of that host does not answer"),
+            }
+        }
+        Some("the agent of that host reaches no quorum of controllers")
+    }
+
+    fn migration_refusal(&self, why: &str) -> String {
         let host = self.host.as_ref().map_or("HOST", HostId::as_str);
         format!(
-            "{REFUSAL} {} on the target of this migration: the cluster has not admitted that host since it booted, and could \
-             take the guest for a second copy. The guest keeps running where it is. Migrate it again once 'quorumfence host \
-             show {host}' says that the host is up. If the cluster cannot admit it, run 'quorumfence agent guard allow {}' \
-             as root on the target first.",
+            "{REFUSAL} {} on the target of this migration, because {why}. The guest keeps running where it is. Migrate it \
+             again once 'quorumfence host show {host}' has no warning. To migrate it anyway, run 'quorumfence agent guard \
+             allow {}' as root on the target first; if its source then dies before the cluster has heard of the move, the \
+             guest runs twice.",
             self.name,
             self.name_in_commands()
         )

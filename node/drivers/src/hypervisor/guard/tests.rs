@@ -1,3 +1,5 @@
+use std::io::Read;
+use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -48,6 +50,19 @@ impl Host {
         format!("<domain><name>db</name><uuid>{GUEST}</uuid><memory>1</memory><metadata>{tag}</metadata></domain>")
     }
 
+    /// Has an agent give these answers to the hook's next questions, and then go away.
+    fn agent_answers(&self, answers: Vec<GuardAnswer>) {
+        drop(fs::remove_file(self.files.data_dir.join("guard.sock")));
+        let listener = self.files.with_socket(|path| UnixListener::bind(path)).unwrap();
+        std::thread::spawn(move || {
+            for answer in answers {
+                let (mut hook, _) = listener.accept().unwrap();
+                hook.read_to_end(&mut Vec::new()).unwrap();
+                hook.write_all(&serde_json::to_vec(&answer).unwrap()).unwrap();
+            }
+        });
+    }
+
     /// Changes what the table says about the guest.
     fn learn(&self, change: impl FnOnce(&mut Ownership)) {
         let mut table = self.files.table();
@@ -71,6 +86,10 @@ impl Host {
 
 fn elsewhere() -> Location {
     Location::Elsewhere("kvm2".parse().unwrap())
+}
+
+fn confirmed() -> GuardAnswer {
+    GuardAnswer::Confirmed(Ownership { protected: true, location: elsewhere(), ..Ownership::default() })
 }
 
 #[test]
@@ -123,6 +142,7 @@ fn a_live_migration_passes_and_an_offline_one_opens_no_way_for_a_start() {
     let host = Host::with(elsewhere(), true);
     let image = host.write(IMAGE, "memory");
     host.hook("migrate");
+    host.agent_answers(vec![confirmed()]);
     host.start("allowed");
     assert!(!image.exists());
     host.start("belongs to kvm2");
@@ -136,6 +156,7 @@ fn a_protected_guest_migrates_to_a_host_only_once_its_boot_is_admitted() {
     let mut host = Host::with(elsewhere(), true);
     let migrate = |host: &Host, expected| {
         host.hook("migrate");
+        host.agent_answers(vec![confirmed()]);
         host.start(expected);
     };
     host.files.store_admission(host.boot).unwrap();
@@ -151,6 +172,19 @@ fn a_protected_guest_migrates_to_a_host_only_once_its_boot_is_admitted() {
 
     host.files.store_admission(host.boot).unwrap();
     migrate(&host, "allowed");
+}
+
+#[test]
+fn a_protected_guest_migrates_only_to_a_host_that_the_cluster_hears_and_an_election_is_waited_for() {
+    let host = Host::with(elsewhere(), true);
+    let migrate = |answers, expected| {
+        host.hook("migrate");
+        host.agent_answers(answers);
+        host.start(expected);
+    };
+    migrate(Vec::new(), "the agent of that host does not answer");
+    migrate(vec![GuardAnswer::NoQuorum; 6], "reaches no quorum");
+    migrate(vec![GuardAnswer::NoQuorum, confirmed()], "allowed");
 }
 
 #[test]
@@ -185,6 +219,7 @@ fn only_the_stamped_definition_passes_for_a_migration() {
     let incoming = stamp(&earlier);
     host.start("belongs to kvm2");
     assert!(host.hook_with(&earlier, "prepare").contains("belongs to kvm2"));
+    host.agent_answers(vec![confirmed()]);
     assert_eq!(host.hook_with(&incoming, "prepare"), "allowed");
     assert!(host.hook_with(&incoming, "prepare").contains("belongs to kvm2"));
 }

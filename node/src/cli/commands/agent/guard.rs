@@ -38,7 +38,7 @@ pub enum Verb {
     ///
     /// If the agent has set the guest's definition aside, this puts it back.
     Allow {
-        /// The guest's name or UUID. Make sure that it runs nowhere else: a second copy corrupts its disks.
+        /// The guest's name or UUID. Before a start, make sure that it runs nowhere else: a second copy corrupts its disks.
         guest: String,
     },
     /// Handle one call of libvirt's QEMU hook, with the definition on standard input.
