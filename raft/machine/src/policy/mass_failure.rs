@@ -9,6 +9,7 @@
 //! | may have working guests, and was silent when an operator reset the limit | It waits while others are coming back. |
 //! | may have working guests, and so may more hosts than the storm limit allows | The storm limit trips. |
 //! | may have working guests, and too many others have just missed a heartbeat | It waits for the votes on them. |
+//! | may have working guests, and was one of too many until others came back | It gets time to follow them. |
 //! | anything else | It counts by itself. |
 //!
 //! A host is *dark* if a witness has seen its storage heartbeat stop, and no BMC reads it On.
@@ -36,6 +37,9 @@ use crate::time::{ClusterTime, Millis};
 /// For at most this long after a reset of the storm limit, silent hosts wait for peers that are coming back.
 const RETURN_TIME_MAX: Millis = Millis(300_000);
 
+/// For at most this long after its own wait, a host is given time to follow the others that failed with it.
+const FOLLOW_TIME_MAX: Millis = Millis(60_000);
+
 /// What the leader does about a lost host instead of fencing it.
 pub(super) enum Course {
     Record(MassFailure),
@@ -54,6 +58,8 @@ pub(super) struct SilentHosts<'a> {
     last_return: OnceCell<Option<ClusterTime>>,
     /// The number of hosts that may be about to count as silent.
     overdue: OnceCell<usize>,
+    /// When each host came back that has just done so.
+    returns: OnceCell<Vec<ClusterTime>>,
 }
 
 #[derive(Default)]
@@ -75,6 +81,7 @@ impl<'a> SilentHosts<'a> {
             census: OnceCell::new(),
             last_return: OnceCell::new(),
             overdue: OnceCell::new(),
+            returns: OnceCell::new(),
         }
     }
 
@@ -89,7 +96,9 @@ impl<'a> SilentHosts<'a> {
         if access::to_host(state, host, self.clock) != Ok(Access::Order) {
             return None;
         }
-        let since = self.silent_since(host)?;
+        // This leader may be the first to hear a host that comes back. That must not end the host's hold, or it would be
+        // powered off before the other votes are in.
+        let since = self.missed_since(host)?;
         if self.is_dark(host) {
             return self.course_of_dark_host(host, since);
         }
@@ -112,6 +121,8 @@ impl<'a> SilentHosts<'a> {
         } else if all.len() >= 2 && all.len() > self.settings.storm_fences_max as usize {
             // The failure is spreading. If the later hosts are back within a wait of their own, this one is fenced.
             (all.len(), wait.times(2))
+        } else if self.is_last_of_many(at_once, since, wait) {
+            return Some(Course::Hold(Reason::Host(Hold::PeersReturning)));
         } else {
             return self.may_be_first_of_many(at_once, since).then_some(Course::Hold(Reason::Host(Hold::Waiting)));
         };
@@ -131,6 +142,30 @@ impl<'a> SilentHosts<'a> {
         }
         let overdue = *self.overdue.get_or_init(|| self.state.hosts().filter(|host| self.is_overdue(host)).count());
         overdue > 0 && at_once + overdue > limits::power_offs_left(self.state, self.clock)
+    }
+
+    /// Returns whether the silent hosts are few enough only because others have just come back. The limit has then not
+    /// tripped in time, and whatever had cut them all off is probably ending.
+    fn is_last_of_many(&self, at_once: usize, since: ClusterTime, wait: Millis) -> bool {
+        if self.clock.since(since) >= wait + FOLLOW_TIME_MAX {
+            return false;
+        }
+        let returns =
+            self.returns.get_or_init(|| self.state.hosts().filter_map(|host| self.recent_return(host)).collect());
+        let returning = returns.iter().filter(|returned| **returned > since).count();
+        returning > 0 && at_once + returning > self.settings.storm_fences_max as usize
+    }
+
+    /// Returns when a lost host has come back, if that was just now. One that gives signs of life again is about to.
+    fn recent_return(&self, host: &Host) -> Option<ClusterTime> {
+        match host.state {
+            HostState::Lost { .. } => {
+                let answers = VoteCount::of(self.state, host, self.clock).objection() == Some(Hold::Answers);
+                (self.hears(host) || answers).then_some(self.clock)
+            }
+            HostState::Up { .. } => (self.clock.since(host.life.returned) < AT_ONCE).then_some(host.life.returned),
+            HostState::New | HostState::Fencing { .. } | HostState::Fenced { .. } => None,
+        }
     }
 
     /// Returns whether this leader has just begun to miss a host, and the votes do not call it silent or off yet.
@@ -202,16 +237,23 @@ impl<'a> SilentHosts<'a> {
         })
     }
 
-    /// Returns since when a host is silent, if only its wait or a limit stands between it and an automatic power-off.
+    fn hears(&self, host: &Host) -> bool {
+        fresh_heartbeat(self.view.observation_of(&host.id), &self.settings, self.now).is_some()
+    }
+
+    /// Like [`Self::missed_since`], for a host that this leader does not hear either.
     fn silent_since(&self, host: &Host) -> Option<ClusterTime> {
+        if self.hears(host) { None } else { self.missed_since(host) }
+    }
+
+    /// Returns since when the voters miss a host, if only its wait or a limit stands between it and an automatic power-off.
+    fn missed_since(&self, host: &Host) -> Option<ClusterTime> {
         let state = self.state;
         if !matches!(host.state, HostState::Up { .. } | HostState::Lost { .. }) {
             return None;
         }
         // Some settings have a host powered off that is heard in a new boot.
-        if limits::rebooted(host)
-            || fresh_heartbeat(self.view.observation_of(&host.id), &self.settings, self.now).is_some()
-        {
+        if limits::rebooted(host) {
             return None;
         }
         let has_operators_attention = host.maintenance.is_some() || host.life.order.is_some() || host.life.cancelled;
@@ -239,6 +281,6 @@ impl<'a> SilentHosts<'a> {
     fn is_dark(&self, host: &Host) -> bool {
         let observed = self.view.observation_of(&host.id);
         let reads_on = observed.power_since_last_heartbeat() == Some(Power::On) || together::reads_on(host);
-        observed.has_stopped_writing() && !reads_on
+        observed.has_stopped_writing() && !reads_on && !self.hears(host)
     }
 }
