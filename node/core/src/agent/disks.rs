@@ -166,6 +166,8 @@ struct Progress {
     /// When the list may be asked for; `None` until it is first out of date.
     next_list: Option<Millis>,
     report: Option<(DefinitionReport, Millis)>,
+    /// Whether this boot was admitted when that report was sent.
+    was_admitted: bool,
     /// When a leftover that was not set aside is tried again.
     next_try: BTreeMap<InstanceId, Millis>,
 }
@@ -262,6 +264,12 @@ fn report<E: AgentEnvironment>(
     if present == orders.report {
         progress.report = None;
         return true;
+    }
+    // The log takes no report of a boot that it does not know yet.
+    let is_admitted = shared.machine().is_admitted();
+    if is_admitted != progress.was_admitted {
+        progress.was_admitted = is_admitted;
+        progress.report = None;
     }
     let now = shared.clock.now();
     if progress.report.as_ref().is_none_or(|(sent, at)| *sent != present || now - *at >= REPORT_RETRY) {
