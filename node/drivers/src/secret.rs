@@ -145,7 +145,7 @@ impl ClusterKey {
 
     fn seal_for(&self, aad: &[u8], secret: &Secret, nonce: [u8; NONCE_BYTES]) -> Result<SealedSecret, Error> {
         let payload = Payload { msg: secret.expose(), aad };
-        let sealed = cipher(self.expose()).encrypt(XNonce::from_slice(&nonce), payload).map_err(|_| Error::TooLong)?;
+        let sealed = cipher(self.expose()).encrypt(&XNonce::from(nonce), payload).map_err(|_| Error::TooLong)?;
         Ok(SealedSecret([&[FORMAT], &nonce[..], &sealed].concat()))
     }
 
@@ -156,9 +156,9 @@ impl ClusterKey {
 
     /// Takes a nonce and what follows it, and tries each key.
     fn decrypt(&self, aad: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Error> {
-        let (nonce, msg) = sealed.split_at_checked(NONCE_BYTES).ok_or(Error::Format)?;
+        let (nonce, msg) = sealed.split_first_chunk::<NONCE_BYTES>().ok_or(Error::Format)?;
         self.for_opening()
-            .find_map(|key| cipher(key).decrypt(XNonce::from_slice(nonce), Payload { msg, aad }).ok())
+            .find_map(|key| cipher(key).decrypt(&XNonce::from(*nonce), Payload { msg, aad }).ok())
             .ok_or(Error::Closed)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use serde_json::json;
 
 use crate::http::{Http, eventually};

@@ -148,8 +148,8 @@ impl GuardFiles {
 
     /// Keeps something of a guest's for people, in `replaced/`.
     pub(super) fn keep(&self, instance: InstanceId, extension: &str, bytes: &[u8]) -> io::Result<()> {
-        let digest = <sha2::Sha256 as sha2::Digest>::digest(bytes);
-        self.write("replaced", &format!("{instance}.{digest:.12x}.{extension}"), bytes)
+        let digest = hex::encode(&<sha2::Sha256 as sha2::Digest>::digest(bytes)[..6]);
+        self.write("replaced", &format!("{instance}.{digest}.{extension}"), bytes)
     }
 
     /// Writes a file durably, into a folder of the agent's directory.

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use chacha20poly1305::XNonce;
 use chacha20poly1305::aead::{Aead, Payload};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use quorumfence_machine::InstanceId;
 use sha2::Sha256;
 
@@ -69,8 +69,7 @@ impl ClusterKey {
     ///
     /// It keeps to the first key: the log takes another digest for another definition, and no rotation can compute it anew.
     pub fn seal_digest(&self, digest: u64) -> u64 {
-        let mut mac =
-            <Hmac<Sha256> as Mac>::new_from_slice(self.expose_first()).expect("HMAC takes keys of any length");
+        let mut mac = Hmac::<Sha256>::new_from_slice(self.expose_first()).expect("HMAC takes keys of any length");
         mac.update(b"quorumfence definition digest");
         mac.update(&digest.to_le_bytes());
         u64::from_le_bytes(*mac.finalize().into_bytes().first_chunk().expect("SHA-256 has 32 bytes"))
@@ -100,15 +99,15 @@ impl ClusterKey {
     /// The nonce is derived from the message, so it is never reused, even if two releases compress differently.
     fn seal_as(&self, form: Form, instance: InstanceId, message: &[u8]) -> String {
         let key = self.expose();
-        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(key).expect("HMAC takes keys of any length");
+        let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
         for part in [form.label().as_bytes(), b" nonce", &instance.0, message] {
             mac.update(part);
         }
-        let nonce = &mac.finalize().into_bytes()[..NONCE_BYTES];
+        let nonce = XNonce::try_from(&mac.finalize().into_bytes()[..NONCE_BYTES]).expect("it has a nonce's length");
         let payload = Payload { msg: message, aad: &form.associated_data(instance) };
-        let sealed = cipher(key).encrypt(XNonce::from_slice(nonce), payload);
+        let sealed = cipher(key).encrypt(&nonce, payload);
         let sealed = sealed.expect("a definition came in one message, and the cipher takes 256 GiB");
-        format!("{MARK}{}", STANDARD_NO_PAD.encode([&[form.byte()], nonce, &sealed].concat()))
+        format!("{MARK}{}", STANDARD_NO_PAD.encode([&[form.byte()], &nonce[..], &sealed].concat()))
     }
 }
 

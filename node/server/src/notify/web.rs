@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use quorumfence_machine::WallMillis;
 use quorumfence_node_pki::directory::ControllerDescription;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};

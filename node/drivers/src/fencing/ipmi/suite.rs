@@ -1,6 +1,6 @@
 //! Cipher suites: the two that authenticate, protect integrity and encrypt (IPMI 2.0, table 22-20).
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 use sha2::Sha256;
 use zeroize::Zeroizing;
@@ -76,8 +76,8 @@ impl Suite {
     }
 }
 
-fn code_with<M: Mac + hmac::digest::KeyInit>(key: &[u8], parts: &[&[u8]]) -> Zeroizing<Vec<u8>> {
-    let mut mac = <M as Mac>::new_from_slice(key).expect("HMAC takes keys of any length");
+fn code_with<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]]) -> Zeroizing<Vec<u8>> {
+    let mut mac = M::new_from_slice(key).expect("HMAC takes keys of any length");
     for part in parts {
         mac.update(part);
     }

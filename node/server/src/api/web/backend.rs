@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::ControllerId;
 use quorumfence_node_core::environment::Environment;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::ClusterId;
 use serde::Serialize;
