@@ -18,6 +18,9 @@ const FRESH: Duration = Duration::from_secs(5);
 /// NFS 3 asking about a lock gives wrong answers.
 const LOCK_RETRY: Duration = Duration::from_secs(2);
 
+/// The first attempts that meet a lock need no such pause, because a lock that the cluster releases is gone in seconds.
+const QUICK_LOCK_RETRIES: u32 = 4;
+
 /// An attempt that no other follows for this long was the last of its order.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 
@@ -34,7 +37,8 @@ struct Attempt {
     prepared: Option<Instant>,
     /// Why libvirt failed it, perhaps long after its caller had stopped waiting.
     refusal: Option<String>,
-    is_locked: bool,
+    /// How many attempts have met a lock.
+    lock_conflicts: u32,
     /// Its order ran out before it was sent.
     was_late: bool,
 }
@@ -42,7 +46,8 @@ struct Attempt {
 impl Attempts {
     /// Returns the guests whose last attempt met a lock.
     pub(super) fn lock_waits(&self) -> BTreeSet<InstanceId> {
-        let waiting = self.0.iter().filter(|(_, last)| last.is_locked && last.updated.elapsed() < FORGET_AFTER);
+        let waiting =
+            self.0.iter().filter(|(_, last)| last.lock_conflicts > 0 && last.updated.elapsed() < FORGET_AFTER);
         waiting.map(|(instance, _)| *instance).collect()
     }
 
@@ -54,13 +59,17 @@ impl Attempts {
             updated: Instant::now(),
             prepared: None,
             refusal: None,
-            is_locked: false,
+            lock_conflicts: 0,
             was_late: false,
         })
     }
 }
 
 impl Attempt {
+    fn pauses_for_lock(&self) -> bool {
+        self.lock_conflicts > QUICK_LOCK_RETRIES && self.updated.elapsed() < LOCK_RETRY
+    }
+
     /// Notes libvirt's result, and returns the one to give.
     fn finish(&mut self, result: Result<InstanceState, Failure>, may_wait: bool) -> Result<InstanceState, Failure> {
         self.updated = Instant::now();
@@ -68,12 +77,12 @@ impl Attempt {
         match &result {
             // Every other host would meet the same lock, so the recovery waits here.
             Err(Failure::Refused(reason)) if may_wait && is_lock_conflict(reason) => {
-                self.is_locked = true;
+                self.lock_conflicts = self.lock_conflicts.saturating_add(1);
                 return Err(Failure::Ambiguous);
             }
             Err(Failure::Refused(reason)) => self.refusal = Some(reason.clone()),
             Ok(InstanceState::Crashed) => self.refusal = Some("it ended right after its start".into()),
-            Ok(_) => self.is_locked = false,
+            Ok(_) => self.lock_conflicts = 0,
             Err(_) => {}
         }
         result
@@ -97,7 +106,7 @@ impl Libvirt {
             return Outcome::Unknown(Doubt::Busy);
         };
         let mut attempt = lock(&self.seen).attempts.resume(instance, token);
-        if attempt.is_locked && attempt.updated.elapsed() < LOCK_RETRY {
+        if attempt.pauses_for_lock() {
             return Outcome::Unknown(Doubt::Busy);
         }
         let Ok(obstacle) = timeout(deadline, self.obstacle(&start.plan, &mut attempt)).await else {
@@ -155,6 +164,19 @@ impl Libvirt {
 mod tests {
     use super::super::Starts;
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lock_that_stays_makes_the_attempts_pause() {
+        let mut attempt = Attempts::default().resume(InstanceId([1; 16]), None);
+        let mut pauses = Vec::new();
+        for _ in 0..6 {
+            drop(attempt.finish(Err(Failure::Refused("Failed to get \"write\" lock".into())), true));
+            pauses.push(attempt.pauses_for_lock());
+        }
+        assert_eq!(pauses, [false, false, false, false, true, true]);
+        tokio::time::advance(LOCK_RETRY).await;
+        assert!(!attempt.pauses_for_lock());
+    }
 
     #[test]
     fn a_start_that_still_checks_its_storage_excludes_others_and_keeps_the_guard_closed() {
