@@ -12,7 +12,7 @@ const given = JSON.parse(process.argv[3]);
 const shots = process.env.QUORUMFENCE_TEST_SCREENSHOTS;
 const GROUPS = {
   Overview: ["Overview"],
-  Fleet: ["Hosts", "Instances", "Segments", "Locations", "Rules"],
+  Fleet: ["Hosts", "Guests", "Segments", "Locations", "Rules"],
   Protection: ["Findings", "Readiness", "What if"],
   Cluster: ["Controllers", "Settings"],
   History: ["Incidents", "Downtime", "Events", "Notifications", "Audit trail"],

@@ -78,6 +78,13 @@ mod slow {
         site.lab.kill(agent);
         let page = session.until("/", "cannot prove that it is off").text;
         assert!(page.contains(">2 of 3<") && !page.contains("are then recovered"), "{page}");
+
+        // The host is one item, and the failure of its BMC is folded below it.
+        let page = session.until("/", "ost host2 cannot be fenced").text;
+        let (top, rest) = page.split_once("</details>").unwrap();
+        assert!(top.split_once("<details>").unwrap().1.contains("ost host2 cannot be fenced"), "{page}");
+        assert!(top.contains("host2 has been silent") && !rest.contains("host2 has been silent"), "{page}");
+        assert!(!rest.contains("host2 cannot be fenced"), "{page}");
     }
 
     #[test]

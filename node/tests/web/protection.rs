@@ -57,7 +57,7 @@ mod slow {
         let consoles = [1, 2, 3].map(|id| Http::log_in(&site.link(id), None));
         for console in &consoles {
             let overview = console.until("/", "ost host2 cannot be fenced").text;
-            assert!(overview.contains("0 of 1") && overview.contains("the loss of host2 would leave"), "{overview}");
+            assert!(overview.contains("0 of 1") && overview.contains("because of host2"), "{overview}");
             console.until("/hosts/host2", "If it died now, it would not be fenced");
         }
 

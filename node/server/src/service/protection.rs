@@ -175,10 +175,7 @@ impl Protection {
 
     /// Returns the numbers and the worst findings. Its size does not depend on the fleet's.
     pub(crate) fn summary(&self) -> pb::ProtectionSummary {
-        // Hints come last.
-        let shown = self.findings.partition_point(|finding| !finding.is_hint);
-        let mut findings = grouped(&self.findings[..shown]);
-        let more = findings.drain(GROUPS_MAX.min(findings.len())..).map(|group| group.count).sum();
+        let (findings, more) = first_groups(self.without_hints());
         pb::ProtectionSummary {
             overall: Some(self.health.assessment.tally(None).into()),
             dark: Some(self.health.assessment.tally(Some(HostFailure::Dark)).into()),
@@ -188,6 +185,12 @@ impl Protection {
             present: Some((&self.health).into()),
             needs_person: Some(self.health.needs_person()),
         }
+    }
+
+    /// Returns the findings that the status shows.
+    pub(crate) fn without_hints(&self) -> &[pb::ProtectionFinding] {
+        // Hints come last.
+        &self.findings[..self.findings.partition_point(|finding| !finding.is_hint)]
     }
 
     /// Returns why a server that runs may stay down if its host died.
@@ -212,6 +215,13 @@ impl Protection {
             .obstacle()
             .filter(|finding| finding.code != Code::Down)
     }
+}
+
+/// Groups findings, and returns the first groups with the number of findings that are in none of them.
+pub(crate) fn first_groups(findings: &[pb::ProtectionFinding]) -> (Vec<pb::FindingGroup>, u32) {
+    let mut groups = grouped(findings);
+    let more = groups.drain(GROUPS_MAX.min(groups.len())..).map(|group| group.count).sum();
+    (groups, more)
 }
 
 /// Keeps the assessment current. Never returns.

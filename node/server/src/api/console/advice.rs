@@ -75,7 +75,7 @@ const PAGES: &[Route] = &[
     ("host list", "Hosts", "/hosts"),
     ("instance show", "the page of {}", "/instances/{}"),
     ("explain instance", "the page of {}", "/instances/{}"),
-    ("instance list", "Instances", "/instances"),
+    ("instance list", "Guests", "/instances"),
     ("whatif", "What if {} died", "/whatif?hosts={}"),
     ("doctor", "Readiness", "/readiness"),
     ("status", "the overview", "/"),

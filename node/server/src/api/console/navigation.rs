@@ -6,7 +6,7 @@ const GROUPS: [(&str, &[(&str, &str)]); 5] = [
         "Fleet",
         &[
             ("Hosts", "/hosts"),
-            ("Instances", "/instances"),
+            ("Guests", "/instances"),
             ("Segments", "/segments"),
             ("Locations", "/locations"),
             ("Rules", "/rules"),

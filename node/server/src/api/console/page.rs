@@ -87,8 +87,8 @@ pub(super) enum Body {
     Notes(Vec<Note>),
     Facts(Vec<(String, Cell)>),
     Table(Table),
-    /// A headline, and its explanations.
-    Present(Cell, Vec<Note>),
+    /// A headline, its explanations, and the findings that follow from those.
+    Present(Cell, Vec<Note>, Vec<Note>),
     Fleet(Fleet),
     /// Instructions, each with a text to copy.
     Steps(Vec<(Help, String)>),

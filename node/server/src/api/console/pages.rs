@@ -139,7 +139,7 @@ impl PageRequest {
 
     pub(super) fn instance(&self) -> Result<&Instance, Failure> {
         let found = self.parameter("instance").parse().ok().and_then(|id| self.snapshot.state.instance(&id));
-        found.ok_or_else(|| not_found("instance"))
+        found.ok_or_else(|| not_found("guest"))
     }
 
     /// Returns a field of the page's search, with what the query has for it.
@@ -192,7 +192,7 @@ impl PageRequest {
         let cluster = snapshot.state.cluster();
         let headline = present::headline(snapshot);
         let has_headline =
-            page.blocks.iter().any(|block| matches!(&block.body, Body::Present(own, _) if own.text == headline.text));
+            page.blocks.iter().any(|block| matches!(&block.body, Body::Present(own, ..) if own.text == headline.text));
         let (is_paused, may_update) = (self.query("live") == "off", !page.is_still && self.is_get);
         let (text, next) = if is_paused { ("Resume updates", "on") } else { ("Pause updates", "off") };
         let stale = format!(

@@ -68,7 +68,7 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
         "drill" => Form::new(format!("Drill {name}"), back, hosts::drill)
             .says(cut + " Each level switches it off and on. It must be empty and in maintenance.")
             .says("A device that belongs to another machine cuts that one's power instead.")
-            .fields([Field::new("assumeEmpty", "Nova has no instance on it", Kind::Checkbox)]),
+            .fields([Field::new("assumeEmpty", "Nova has no server on it", Kind::Checkbox)]),
         "recovery-drill" => Form::new(format!("Drill a recovery from {name}"), back, hosts::drill)
             .says(cut + " It must be in maintenance, and run one protected test guest and nothing else.")
             .says("It is powered on once that guest has written to a disk on another host.")

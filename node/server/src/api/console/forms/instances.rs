@@ -45,7 +45,7 @@ pub(super) fn confirm_disks(request: &PageRequest) -> Form {
 
 /// It also dismisses a server of Nova, which is not in the registry.
 fn forget(request: &PageRequest) -> Result<Form, Failure> {
-    let id = request.parameter("instance").parse().map_err(|_| not_found("instance"))?;
+    let id = request.parameter("instance").parse().map_err(|_| not_found("guest"))?;
     let form = match request.snapshot.state.instance(&id) {
         Some(row) => Form::new(format!("Forget {}", row.name), "/instances", instances::forget)
             .says("The cluster deletes its copy of the definition. Nothing is changed on any host."),

@@ -145,7 +145,7 @@ fn failure_domain(state: &State, segment: &Segment) -> Field {
 }
 
 pub(super) fn create() -> Form {
-    let platform = Field::choice("instances", "Instances", PLATFORMS.map(|(name, _)| name)).value(PLATFORMS[0].0);
+    let platform = Field::choice("instances", "Guests", PLATFORMS.map(|(name, _)| name)).value(PLATFORMS[0].0);
     Form::new("Create segment", BACK, segments::create)
         .fields([Field::new("name", "Name", Kind::Text).required(), platform])
         .fields(inheritable(&Segment::default()))

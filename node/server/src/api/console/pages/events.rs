@@ -53,7 +53,7 @@ fn parsed<T, E: ToString>(field: &mut Field, parse: impl Fn(&str) -> Result<T, E
 /// Returns the conditions on host, instance and time, and their fields.
 fn common(request: &PageRequest) -> (EventFilter, [Field; 4]) {
     let [mut host, instance, mut since, mut until] =
-        [("host", "Host"), ("instance", "Instance"), ("since", "Since"), ("until", "Until")]
+        [("host", "Host"), ("instance", "Guest"), ("since", "Since"), ("until", "Until")]
             .map(|(name, label)| request.search_text(name, label));
     let filter = EventFilter {
         host: parsed(&mut host, str::parse),
@@ -143,7 +143,7 @@ pub(in crate::api::console) fn notifications(request: &PageRequest) -> Result<Pa
             text(masakari::message(report)),
         ]
     };
-    let columns = ["Time (UTC)", "Type", "Host", "Instance", "Status", "Result"];
+    let columns = ["Time (UTC)", "Type", "Host", "Guest", "Status", "Result"];
     let title = "Failures as the Masakari API reports them";
     let empty = "No notification matches. The failure of a libvirt host makes none: it is under Incidents.";
     let block =

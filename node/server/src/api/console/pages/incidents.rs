@@ -98,7 +98,7 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
     let events =
         incident.events.iter().take(SHOWN_MAX).map(|event| vec![text(age(Some(event.after_ms))), text(&event.message)]);
     let blocks = vec![
-        present::block(headline, &outages),
+        present::block(headline, &outages, Vec::new()),
         request.sortable("Guests", &columns, incident.guests.clone(), guest_row, "No guest was running there."),
         Block::new("", Body::Stats(stats)).footer(
             incident.age_of_records().map(|age| format!("The guests' records were {age}.")).unwrap_or_default(),

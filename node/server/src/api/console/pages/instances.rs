@@ -192,8 +192,8 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
         request.search_choice("protection", "Show", ["protected", "unprotected", "troubled"]),
     ];
     let mut blocks = Vec::from_iter(servers::stale_note(snapshot).map(|note| Block::new("", Body::Notes(vec![note]))));
-    blocks.push(table(request, "", rows, "No instance matches."));
-    Ok(Page { filter, actions, ..Page::new("Instances", blocks) })
+    blocks.push(table(request, "", rows, "No guest matches."));
+    Ok(Page { filter, actions, ..Page::new("Guests", blocks) })
 }
 
 pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {

@@ -1,6 +1,9 @@
 //! The overview: which guests are down, the fleet, and then whether the cluster protects it.
 
+use std::collections::BTreeSet;
+
 use quorumfence_machine::health::Finding;
+use quorumfence_machine::health::present::Outage;
 use quorumfence_machine::protection::{Code, Outlook};
 use quorumfence_machine::{Cluster, Destination, Event, Host, State, health};
 use quorumfence_node_client::Failure;
@@ -9,55 +12,40 @@ use quorumfence_proto::pb;
 
 use super::{PageRequest, events, findings, fleet, incidents, present, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
+use crate::notify::channel::shortened;
+use crate::service::protection::first_groups;
 use crate::service::snapshot::Snapshot;
 
 /// Rows of each of the short lists.
 const SHOWN: usize = 8;
 
+/// The longest reason for arming or disarming that fits into a tile.
+const REASON_CHARS_MAX: usize = 60;
+
 pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failure> {
     let (snapshot, cluster) = (&*request.snapshot, request.cluster()?);
     let state = &*snapshot.state;
-    let exposed = Vec::from_iter(state.instances().filter_map(|row| Some((row, snapshot.why_unprotected(row)?))));
-    let live_servers = Vec::from_iter(snapshot.servers().into_iter().filter(|server| server.is_live()));
-    let exposed_servers = Vec::from_iter(
-        live_servers.iter().filter_map(|server| Some((server, snapshot.protection.why_server_stays(server)?))),
-    );
-    let running = state.instances().filter(|row| row.state.dies_with_its_owner()).count() + live_servers.len();
-    let up = state.hosts().filter(|host| is_up_and_heard(snapshot, host)).count();
-    let all = state.hosts().count();
-    let summary = snapshot.protection.summary();
+    let outages = Vec::from_iter(&snapshot.protection.health.present.outages);
+    let (consequences, others) = findings_beside(snapshot, &outages);
     let stats = vec![
-        protection(snapshot, &summary),
-        Stat { label: "Fencing", value: armed(snapshot), detail: cluster.armed_reason.clone() },
+        protection(snapshot),
+        Stat { label: "Fencing", value: armed(snapshot), detail: shortened(&cluster.armed_reason, REASON_CHARS_MAX) },
         quorum(snapshot),
-        Stat {
-            label: "Hosts up",
-            value: if up == all { Tone::Plain } else { Tone::Warn }.cell(format!("{up} of {all}")).to("/hosts"),
-            detail: format!("{running} guest(s), {} at risk", exposed.len() + exposed_servers.len()),
-        },
+        hosts_up(snapshot),
         tolerance(snapshot, cluster),
     ];
-    let rows = exposed.iter().map(|(row, why)| {
-        vec![text(&row.name).to(format!("/instances/{}", row.id)), link("hosts", &row.owner), text(why)]
-    });
-    let server_rows = exposed_servers
-        .iter()
-        .map(|(server, why)| vec![servers::name(server), servers::host(snapshot, server), text(why)]);
-    let rows = rows.chain(server_rows).take(SHOWN);
-    let unprotected =
-        Block::table("Unprotected guests", &["Guest", "Host", "Reason"], rows, "No running guest is unprotected.");
     let recent = Vec::from_iter(state.events_from(0).filter(|record| !is_step(&record.event)));
     let mut blocks = vec![
-        present::block(present::headline(snapshot), &Vec::from_iter(&snapshot.protection.health.present.outages)),
+        present::block(present::headline(snapshot), &outages, notes(snapshot, &consequences)),
         fleet::block(snapshot),
         Block::new("", Body::Stats(stats)),
-        Block::new("Needs a person", Body::Notes(attention(snapshot, summary)))
+        Block::new("Needs a person", Body::Notes(attention(snapshot, &others)))
             .with(ActionKind::Look.to("All", "/findings")),
     ];
     blocks.extend(request.web.playground.as_ref().map(|_| playground(state)));
     blocks.extend([
         incidents::table(snapshot, SHOWN).half().with(ActionKind::Look.to("All", "/incidents")),
-        unprotected.half().with(ActionKind::Look.to("All", "/instances?protection=unprotected")),
+        unprotected(snapshot, &outages).half().with(ActionKind::Look.to("All", "/instances?protection=unprotected")),
         events::table("What happened", recent.into_iter().rev().take(SHOWN))
             .with(ActionKind::Look.to("All", "/events")),
     ]);
@@ -65,6 +53,47 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         Vec::from_iter((!cluster.armed || cluster.storm.is_some()).then(|| ActionKind::Form.to("Arm", "/cluster/arm")));
     actions.extend(cluster.armed.then(|| ActionKind::Form.to("Disarm", "/cluster/disarm")));
     Ok(Page { actions, ..Page::new("Overview", blocks) })
+}
+
+/// Returns the findings that follow from the hosts of these outages, and those that are about something else. The
+/// outages' own reasons are in neither list.
+fn findings_beside(
+    snapshot: &Snapshot,
+    outages: &[&Outage],
+) -> (Vec<pb::ProtectionFinding>, Vec<pb::ProtectionFinding>) {
+    let told =
+        BTreeSet::from_iter(outages.iter().map(|outage| (outage.reason.code.name(), outage.reason.subject.id())));
+    let is_told = |code: &str, subject: &str| told.contains(&(code, subject.to_string()));
+    let all = snapshot.protection.without_hints().iter();
+    let untold = all.filter(|finding| !is_told(&finding.code, &finding.subject)).cloned();
+    untold.partition(|finding| finding.cause.as_ref().is_some_and(|cause| is_told(&cause.code, &cause.subject)))
+}
+
+/// Returns the guests that would not be recovered, without those that the outages name already.
+fn unprotected(snapshot: &Snapshot, outages: &[&Outage]) -> Block {
+    let named = BTreeSet::from_iter(outages.iter().flat_map(|outage| outage.guests.keys()));
+    let guests = snapshot.state.instances().filter(|guest| !named.contains(&guest.id)).filter_map(|guest| {
+        let why = snapshot.why_unprotected(guest)?;
+        Some(vec![text(&guest.name).to(format!("/instances/{}", guest.id)), link("hosts", &guest.owner), text(why)])
+    });
+    let all_servers = snapshot.servers();
+    let live_servers = all_servers.iter().filter(|server| !named.contains(&server.id)).filter_map(|server| {
+        let why = snapshot.protection.why_server_stays(server)?;
+        Some(vec![servers::name(server), servers::host(snapshot, server), text(why)])
+    });
+    let none = if named.is_empty() { "No running guest is unprotected." } else { "No other guest is unprotected." };
+    Block::table("Unprotected guests", &["Guest", "Host", "Reason"], guests.chain(live_servers).take(SHOWN), none)
+}
+
+fn hosts_up(snapshot: &Snapshot) -> Stat {
+    let up = snapshot.state.hosts().filter(|host| is_up_and_heard(snapshot, host)).count();
+    let all = snapshot.state.hosts().count();
+    let value = if up == all { Tone::Plain } else { Tone::Warn }.cell(format!("{up} of {all}")).to("/hosts");
+    let detail = match snapshot.protection.health.present.running {
+        1 => "1 guest runs".into(),
+        running => format!("{running} guests run"),
+    };
+    Stat { label: "Hosts up", value, detail }
 }
 
 /// The log has a silent host as up until the wait for it is over.
@@ -126,9 +155,7 @@ fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
         .min_by_key(|(_, losses)| losses.count)
     {
         _ if snapshot.is_stale => (Tone::Bad.cell(0), "until the quorum is back".into()),
-        _ if let Some(guest) = blocked => {
-            (Tone::Warn.cell(0), format!("the loss of {} would leave {} down", guest.host, guest.name))
-        }
+        _ if let Some(guest) = blocked => (Tone::Warn.cell(0), format!("because of {}", guest.host)),
         None if snapshot.state.hosts().any(|host| host.enrolment.is_some()) => {
             (Tone::Idle.cell("-"), "it is being computed".into())
         }
@@ -136,14 +163,14 @@ fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
         Some((segment, losses)) => {
             let tone = if losses.count == 0 || !cluster.armed { Tone::Warn } else { Tone::Ok };
             let once = if cluster.armed { "" } else { ", once armed" };
-            (tone.cell(losses.figure()), format!("in segment {}{once}{}", segment.id, losses.limit))
+            (tone.cell(losses.figure()), format!("in segment {}{once}", segment.id))
         }
     };
     Stat { label: "Hosts that may be lost", value: value.to("/whatif"), detail }
 }
 
-fn protection(snapshot: &Snapshot, summary: &pb::ProtectionSummary) -> Stat {
-    let view = ProtectionView::from(summary);
+fn protection(snapshot: &Snapshot) -> Stat {
+    let view = ProtectionView::from(&snapshot.protection.summary());
     let tone = match view.overall {
         _ if view.guests() == 0 => Tone::Idle,
         TallyView { blocked: 0, unknown: 0, .. } => Tone::Ok,
@@ -154,14 +181,22 @@ fn protection(snapshot: &Snapshot, summary: &pb::ProtectionSummary) -> Stat {
     Stat { label: "Guests that would be recovered", value, detail: view.details().join("; ") }
 }
 
-fn attention(snapshot: &Snapshot, summary: pb::ProtectionSummary) -> Vec<Note> {
-    let mut notes = Vec::from_iter(summary.findings.into_iter().map(|group| findings::note(snapshot, group)));
-    notes.extend(
-        (summary.more > 0)
-            .then(|| Tone::Idle.cell(format!("{} more findings", summary.more)).to("/findings").advise("")),
-    );
+fn notes(snapshot: &Snapshot, shown: &[pb::ProtectionFinding]) -> Vec<Note> {
+    let (groups, more) = first_groups(shown);
+    let mut notes = Vec::from_iter(groups.into_iter().map(|group| findings::note(snapshot, group)));
+    notes.extend((more > 0).then(|| Tone::Idle.cell(format!("{more} more findings")).to("/findings").advise("")));
+    notes
+}
+
+fn attention(snapshot: &Snapshot, shown: &[pb::ProtectionFinding]) -> Vec<Note> {
+    let mut notes = notes(snapshot, shown);
     if notes.iter().all(|note| note.what.tone == Tone::Idle) {
-        notes.insert(0, Tone::Ok.cell("Nothing needs a person now").advise(""));
+        let verdict = if snapshot.protection.health.needs_person() {
+            Tone::Idle.cell("Only what the top of this page names")
+        } else {
+            Tone::Ok.cell("Nothing needs a person now")
+        };
+        notes.insert(0, verdict.advise(""));
     }
     notes
 }
@@ -181,6 +216,6 @@ fn playground(state: &State) -> Block {
     buttons.push(ActionKind::Post.to("Kill the leader", "/demo/kill-leader/now"));
     buttons.push(ActionKind::Post.to("Repair everything", "/demo/repair/now"));
     let note = Cell::buttons(buttons)
-        .advise("These buttons exist only in the demo. The pages of hosts and instances have them too.");
+        .advise("These buttons exist only in the demo. The pages of hosts and guests have them too.");
     Block::new("Break the simulated fleet", Body::Notes(vec![note]))
 }

@@ -36,8 +36,8 @@ pub(super) fn headline(snapshot: &Snapshot) -> Cell {
     tone.cell(health.headline())
 }
 
-/// Returns a headline with the explanations of some outages.
-pub(super) fn block(headline: Cell, outages: &[&Outage]) -> Block {
+/// Returns a headline with the explanations of some outages. The findings that follow from them are folded below.
+pub(super) fn block(headline: Cell, outages: &[&Outage], consequences: Vec<Note>) -> Block {
     let mut notes: Vec<Note> = Vec::new();
     for paragraph in paragraphs(outages) {
         let tone = if paragraph.waits_for == Party::Person { Tone::Bad } else { Tone::Warn };
@@ -48,5 +48,5 @@ pub(super) fn block(headline: Cell, outages: &[&Outage]) -> Block {
         }
         notes.push(Cell { href, ..tone.cell(paragraph.why) }.advise(Help::Advice(advice)));
     }
-    Block::new("", Body::Present(headline, notes))
+    Block::new("", Body::Present(headline, notes, consequences))
 }

@@ -19,7 +19,7 @@ const COLUMNS: [&str; 11] = [
     "Threshold",
     "Evacuation",
     "Method",
-    "Instances",
+    "Guests",
     "Hosts",
     "Reserved",
     "May lose",
