@@ -11,6 +11,7 @@
 //! [`machine::Agent`](quorumfence_machine::Agent) decides what an order may do, after a linearizable read of the
 //! instance's holder.
 
+mod arrivals;
 mod connection;
 mod custody;
 mod disks;
@@ -141,6 +142,7 @@ impl<E: AgentEnvironment> Agent<E> {
         let shared = Arc::new(Shared {
             guests: Guests::new(setup.hypervisor.guard_table().as_of),
             disks: disks::Disks::new(now),
+            arrivals: arrivals::Arrivals::default(),
             starts: Mutex::default(),
             results: Mutex::default(),
             host: setup.host,
@@ -227,6 +229,12 @@ impl<E: AgentEnvironment> Agent<E> {
     /// be asked. The caller MUST set a deadline.
     pub async fn disk_writer(&self, question: DiskQuestion) -> Option<Option<DiskWriter>> {
         disks::ask(&self.shared, question).await
+    }
+
+    /// Reports that a live migration is about to bring a guest, and returns whether the log has recorded that within a
+    /// few seconds.
+    pub async fn announce_arrival(&self, instance: InstanceId, name: &str) -> bool {
+        arrivals::announce(&self.shared, instance, name).await
     }
 
     /// Returns whether the start guard's table has a guest as a server of Nova that may have been evacuated.
@@ -319,6 +327,7 @@ struct Shared<E: AgentEnvironment> {
     activity: Mutex<Activity>,
     guests: Guests,
     disks: disks::Disks,
+    arrivals: arrivals::Arrivals,
     monitors: Monitors,
     findings: Mutex<monitors::Findings>,
     starts: Mutex<BTreeMap<InstanceId, StartRecord>>,

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, Custody, DiskList, DiskOrders, DiskQuestion, DiskWriter, HostId, LeaseAnswer,
-    LogIndex, Millis, Order, PeerReading, StateUpload, StopKind,
+    AgentReport, Answer, BootId, Custody, DiskList, DiskOrders, DiskQuestion, DiskWriter, HostId, InstanceId,
+    LeaseAnswer, LogIndex, Millis, Order, PeerReading, StateUpload, StopKind,
 };
 use quorumfence_raft::Peer;
 
@@ -34,6 +34,17 @@ pub enum AgentMessage {
     Definitions(DefinitionReport),
     /// The addresses of its machine: sent at connect, and whenever they have changed.
     Addresses(BTreeSet<IpAddr>),
+    /// Asks whether the log has an arrival. Until it does, there is no answer.
+    ArrivalQuestion(Arrival),
+}
+
+/// A guest that a live migration is about to bring to an agent's host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Arrival {
+    /// The guest.
+    pub instance: InstanceId,
+    /// The time of the first report that lists it, on the agent's own clock.
+    pub listed: Millis,
 }
 
 /// One heartbeat.
@@ -77,6 +88,8 @@ pub enum ControllerMessage {
     /// Follows the acknowledgement after which the orders differ from the last ones on this stream. Until the first
     /// arrive, they are the default.
     DiskOrders(Arc<DiskOrders>),
+    /// The answer to [`AgentMessage::ArrivalQuestion`].
+    ArrivalLogged(Arrival),
 }
 
 /// The controller membership.

@@ -310,6 +310,7 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
             }
             ControllerMessage::DiskList(list) => self.shared.disks.take_list(list),
             ControllerMessage::DiskAnswer(number, writer) => self.shared.disks.take_answer(number, writer),
+            ControllerMessage::ArrivalLogged(arrival) => self.shared.arrivals.take_answer(arrival),
             ControllerMessage::Lease(answer) => self.shared.lease_answered(answer),
             ControllerMessage::Order(order) => {
                 tracing::info!(host = %self.shared.host, %from, instance = %order.instance, token = %order.token, "order received");

@@ -113,6 +113,8 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     shared.handle(Input::Inventory(Inventory { as_of, running, moving }));
     shared.report.send_if_modified(|last| {
         shared.add_findings(&mut details);
+        // Under the report's lock, so that a concurrent announcement is not lost.
+        shared.arrivals.complete(&mut instances, began);
         let report = AgentReport {
             boot: shared.boot,
             system_uuid: shared.system_uuid,

@@ -230,6 +230,13 @@ impl<E: Environment> AgentSession<E> {
             }
             AgentMessage::DiskQuestion(..) => tracing::warn!(host = %self.host, "a question names too many disks"),
             AgentMessage::Definitions(report) => self.queue(Job::Report(self.last?.boot, report)),
+            AgentMessage::ArrivalQuestion(arrival) => {
+                let boot = self.last?.boot;
+                // What a controller has applied is committed, so this needs no read through a quorum.
+                let is_logged =
+                    |state: &State| state.expects_arrival(&self.host, boot, arrival.instance, arrival.listed);
+                return self.shared.replica.read(is_logged).then_some(ControllerMessage::ArrivalLogged(arrival));
+            }
             AgentMessage::ListDisks => {
                 let list = self.shared.replica.read(|state| {
                     let index = &mut self.shared.local().disks;

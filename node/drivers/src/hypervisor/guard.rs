@@ -29,6 +29,10 @@ pub const REFUSAL: &str = "Quorumfence refuses to start";
 /// The file in the agent's directory that names the host's last admitted boot.
 const ADMITTED_BOOT: &str = "admitted-boot";
 
+/// The hook sends this in place of a guest's UUID, and then the UUID and the name of a guest that is about to arrive by
+/// live migration. The agent answers in JSON whether the log has recorded that.
+pub const ARRIVAL_NOTICE: InstanceId = InstanceId([0xff; 16]);
+
 /// The agent's answer to the hook, which sends the 16 bytes of a guest's UUID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GuardAnswer {

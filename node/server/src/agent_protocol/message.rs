@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorumfence_machine::{BootId, ControllerId, LogIndex, Millis};
-use quorumfence_node_core::message::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
+use quorumfence_machine::{BootId, ControllerId, InstanceId, LogIndex, Millis};
+use quorumfence_node_core::message::{Ack, AgentMessage, Arrival, Beat, ControllerMessage, Controllers};
 use quorumfence_proto::convert::{self, Error};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::agent_message::Kind as FromAgent;
@@ -31,6 +31,7 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
         AgentMessage::State(upload) => FromAgent::State(Arc::unwrap_or_clone(upload).into()),
         AgentMessage::Renew(asked) => FromAgent::RenewMs(asked.0),
         AgentMessage::DiskQuestion(number, question) => FromAgent::DiskQuestion((number, question).into()),
+        AgentMessage::ArrivalQuestion(arrival) => FromAgent::ArrivalQuestion(arrival_to_wire(arrival)),
         AgentMessage::ListDisks => FromAgent::ListDisks(pb::Unit {}),
         AgentMessage::Definitions(report) => FromAgent::Definitions(report.into()),
         AgentMessage::Addresses(addresses) => FromAgent::Addresses(pb::MachineAddresses {
@@ -42,6 +43,15 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
         }
     };
     pb::AgentMessage { kind: Some(kind) }
+}
+
+fn arrival_to_wire(Arrival { instance, listed }: Arrival) -> pb::Arrival {
+    pb::Arrival { instance: instance.0.into(), listed_ms: listed.0 }
+}
+
+fn arrival_from_wire(arrival: pb::Arrival) -> Result<Arrival, Error> {
+    let instance = InstanceId(convert::uuid(arrival.instance, "arrival.instance")?);
+    Ok(Arrival { instance, listed: Millis(arrival.listed_ms) })
 }
 
 /// The addresses of a machine with more than this many count as unknown.
@@ -68,6 +78,7 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
         Some(FromAgent::DiskQuestion(question)) => {
             Some(AgentMessage::DiskQuestion(question.number, question.try_into()?))
         }
+        Some(FromAgent::ArrivalQuestion(arrival)) => Some(AgentMessage::ArrivalQuestion(arrival_from_wire(arrival)?)),
         Some(FromAgent::ListDisks(pb::Unit {})) => Some(AgentMessage::ListDisks),
         Some(FromAgent::Definitions(report)) => Some(AgentMessage::Definitions(report.try_into()?)),
         Some(FromAgent::Addresses(pb::MachineAddresses { addresses })) => {
@@ -102,6 +113,7 @@ pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
         ControllerMessage::DiskAnswer(number, writer) => {
             FromController::DiskAnswer(pb::DiskAnswer { number, writer: writer.map(Into::into) })
         }
+        ControllerMessage::ArrivalLogged(arrival) => FromController::ArrivalLogged(arrival_to_wire(arrival)),
         ControllerMessage::DiskList(list) => FromController::DiskList(Arc::unwrap_or_clone(list).into()),
         ControllerMessage::DiskOrders(orders) => FromController::DiskOrders(Arc::unwrap_or_clone(orders).into()),
         ControllerMessage::Order(order) => FromController::Order(order.into()),
@@ -135,6 +147,9 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
         Some(FromController::Lease(answer)) => Some(ControllerMessage::Lease(answer.try_into()?)),
         Some(FromController::DiskAnswer(answer)) => {
             Some(ControllerMessage::DiskAnswer(answer.number, convert::optional(answer.writer, "writer")?))
+        }
+        Some(FromController::ArrivalLogged(arrival)) => {
+            Some(ControllerMessage::ArrivalLogged(arrival_from_wire(arrival)?))
         }
         Some(FromController::DiskList(list)) => Some(ControllerMessage::DiskList(Arc::new(list.try_into()?))),
         Some(FromController::DiskOrders(orders)) => Some(ControllerMessage::DiskOrders(Arc::new(orders.try_into()?))),
@@ -286,7 +301,13 @@ mod tests {
             GuestFile { kind: StateKind::Disk, path: "/s/db".into(), mount: "n:/s on /s".into(), is_remote: true };
         let report = DefinitionReport { leftovers: [instance].into(), ..DefinitionReport::default() };
         let question = AgentMessage::DiskQuestion(7, DiskQuestion { instance, disks: vec![disk] });
-        for message in [question, AgentMessage::ListDisks, AgentMessage::Definitions(report.clone())] {
+        let arrival = Arrival { instance, listed: Millis(8) };
+        for message in [
+            question,
+            AgentMessage::ArrivalQuestion(arrival),
+            AgentMessage::ListDisks,
+            AgentMessage::Definitions(report.clone()),
+        ] {
             assert_eq!(agent_from_wire(agent_to_wire(message.clone())), Ok(Some(message)));
         }
         let guests = vec![GuestDisks { instance, name: "db".into(), keys: vec![2, 3] }];
@@ -316,6 +337,7 @@ mod tests {
                 7,
                 Some(DiskWriter { instance, name: "db".into(), host, path: "/s/db".into() }),
             ),
+            ControllerMessage::ArrivalLogged(arrival),
             ControllerMessage::DiskList(Arc::new(list)),
             ControllerMessage::DiskOrders(Arc::new(orders)),
         ] {

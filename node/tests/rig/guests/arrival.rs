@@ -3,6 +3,11 @@
 use super::crash::{is_restarted, kill};
 use crate::site::{Site, TPM, disk, guest, has, until};
 
+/// Cuts a host's agent off from the controllers. The host still answers pings, so it is not fenced.
+const CUT_OFF: &str =
+    "/usr/sbin/nft 'add table inet cut; add chain inet cut out { type filter hook output priority 0; }
+    add rule inet cut out tcp dport 7421-7423 drop'";
+
 pub(crate) fn migrate(site: &Site, name: &str, from: u8, to: u8, options: &str) {
     let uri = site.host(to).libvirt_uri();
     let address = site.host(to).address();
@@ -79,15 +84,32 @@ fn a_guest_migrates_to_a_fenced_host_only_once_that_is_admitted_again() {
 fn no_guest_migrates_to_a_host_whose_agent_is_cut_off_from_the_controllers() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
-    // The host still answers pings, so it is not fenced.
-    site.sh(
-        2,
-        "nft 'add table inet cut; add chain inet cut out { type filter hook output priority 0; }
-                     add rule inet cut out tcp dport 7421-7423 drop'",
-    );
+    site.sh(2, CUT_OFF);
     let target = site.host(2);
     let migration = format!("! virsh migrate --live web '{}' tcp://{} 2>&1", target.libvirt_uri(), target.address());
     has(&site.sh(1, &migration), "reaches no quorum of controllers");
     has(&site.sh(1, "virsh domstate web"), "running");
     assert_eq!(site.sh(2, "virsh list --name").trim(), "");
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_is_not_started_again_if_its_source_dies_and_its_target_was_cut_off_as_the_migration_began() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.wait_for_table(1, "web");
+    // This hook runs after the start guard has agreed, while libvirt still answers no agent.
+    let hook = site.shared("cut-off");
+    std::fs::write(&hook, format!("#!/bin/sh\n[ \"$2\" != start ] || {CUT_OFF}\n")).unwrap();
+    site.sh(2, &format!("install {hook} /etc/libvirt/hooks/qemu.d/"));
+    site.sh(1, CUT_OFF);
+    let target = site.host(2);
+    site.sh(1, &format!("virsh migrate --live web '{}' tcp://{}", target.libvirt_uri(), target.address()));
+
+    site.kill(1);
+    site.says("explain host host1", "may still run on host host2");
+    site.sh(2, "nft delete table inet cut");
+    site.runs_on("web", &[2]);
+    has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
+    assert_eq!(site.sh(3, "virsh list --all --name").trim(), "");
 }

@@ -15,7 +15,7 @@ use quorumfence_machine::{
 use serde::de::DeserializeOwned;
 
 use super::disks::WrittenDisks;
-use super::{DISK_QUESTION, DiskAnswer, GuardAnswer, GuardFiles, Marker, REFUSAL};
+use super::{ARRIVAL_NOTICE, DISK_QUESTION, DiskAnswer, GuardAnswer, GuardFiles, Marker, REFUSAL};
 use crate::hypervisor::definition;
 use crate::hypervisor::describe::{disks_digest, is_novas, one_line};
 use crate::hypervisor::metadata::{self, Protection};
@@ -23,7 +23,8 @@ use crate::hypervisor::metadata::{self, Protection};
 /// How long the hook waits for the agent. libvirt holds the domain's lock meanwhile.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The same for a server of Nova that may have been evacuated, about which a controller asks Nova.
+/// The same for a server of Nova that may have been evacuated, about which a controller asks Nova, and for an arrival,
+/// which the log must record.
 pub const SERVER_ANSWER_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// An override that was not used in this time lapses.
@@ -35,6 +36,10 @@ const INCOMING_LIFE: Duration = Duration::from_secs(30);
 /// A migration waits for a quorum for longer than an election takes. The agent takes up to a second for each try.
 const QUORUM_TRIES: u32 = 6;
 const QUORUM_PAUSE: Duration = Duration::from_millis(750);
+
+/// A migration waits for the news of its target's admission for a few heartbeats.
+const ADMISSION_TRIES: u32 = 30;
+const ADMISSION_PAUSE: Duration = Duration::from_millis(100);
 
 /// The XML namespace of the stamp `<incoming id='…'/>`.
 const STAMP_NAMESPACE: &str = "https://quorumfence.dev/xmlns/incoming/1";
@@ -177,15 +182,37 @@ impl<'a> Hook<'a> {
     fn why_arrival_is_unsafe(&self) -> Option<&'static str> {
         for _ in 0..QUORUM_TRIES {
             match self.ask_agent(&self.instance.0, ANSWER_TIMEOUT) {
-                Ok(GuardAnswer::Confirmed(_)) if self.files.awaits_admission(self.boot) => {
+                Ok(GuardAnswer::Confirmed(_)) if !self.is_admitted_soon() => {
                     return Some("the cluster has not admitted that host since it booted");
                 }
-                Ok(GuardAnswer::Confirmed(_)) => return None,
+                // The cluster recovers no guest that it does not know.
+                Ok(GuardAnswer::Confirmed(known)) if known.location == Location::Unregistered => return None,
+                Ok(GuardAnswer::Confirmed(_)) if self.announce_arrival() => return None,
+                Ok(GuardAnswer::Confirmed(_)) => {
+                    return Some("the cluster has not recorded that the guest is on its way");
+                }
                 Ok(GuardAnswer::NoQuorum | GuardAnswer::Ordered { .. }) => std::thread::sleep(QUORUM_PAUSE),
                 Err(_) => return Some("the agent of that host does not answer"),
             }
         }
         Some("the agent of that host reaches no quorum of controllers")
+    }
+
+    /// Returns whether this boot is admitted. The agent learns of that a heartbeat later than the log, so this waits.
+    fn is_admitted_soon(&self) -> bool {
+        for _ in 0..ADMISSION_TRIES {
+            if !self.files.awaits_admission(self.boot) {
+                return true;
+            }
+            std::thread::sleep(ADMISSION_PAUSE);
+        }
+        false
+    }
+
+    /// Returns whether the log has recorded that the guest may run on this host from now on.
+    fn announce_arrival(&self) -> bool {
+        let notice = [&ARRIVAL_NOTICE.0[..], &self.instance.0, self.name.as_bytes()].concat();
+        self.ask_agent(&notice, SERVER_ANSWER_TIMEOUT).unwrap_or(false)
     }
 
     fn migration_refusal(&self, why: &str) -> String {

@@ -52,6 +52,11 @@ impl Host {
 
     /// Has an agent give these answers to the hook's next questions, and then go away.
     fn agent_answers(&self, answers: Vec<GuardAnswer>) {
+        self.agent_answers_and_announces(answers, true);
+    }
+
+    /// The same, for an agent that then says whether the log has recorded the guest's arrival.
+    fn agent_answers_and_announces(&self, answers: Vec<GuardAnswer>, is_recorded: bool) {
         drop(fs::remove_file(self.files.data_dir.join("guard.sock")));
         let listener = self.files.with_socket(|path| UnixListener::bind(path)).unwrap();
         std::thread::spawn(move || {
@@ -59,6 +64,12 @@ impl Host {
                 let (mut hook, _) = listener.accept().unwrap();
                 hook.read_to_end(&mut Vec::new()).unwrap();
                 hook.write_all(&serde_json::to_vec(&answer).unwrap()).unwrap();
+            }
+            let (mut hook, _) = listener.accept().unwrap();
+            let mut notice = Vec::new();
+            hook.read_to_end(&mut notice).unwrap();
+            if notice == [&ARRIVAL_NOTICE.0[..], &GUEST.0, b"db"].concat() {
+                hook.write_all(&serde_json::to_vec(&is_recorded).unwrap()).unwrap();
             }
         });
     }
@@ -175,6 +186,21 @@ fn a_protected_guest_migrates_to_a_host_only_once_its_boot_is_admitted() {
 }
 
 #[test]
+fn a_migration_waits_for_the_agent_to_hear_of_an_admission() {
+    let host = Host::with(elsewhere(), true);
+    host.files.store_admission(BootId([3; 16])).unwrap();
+    host.hook("migrate");
+    host.agent_answers(vec![confirmed()]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_millis(300));
+            host.files.store_admission(host.boot).unwrap();
+        });
+        host.start("allowed");
+    });
+}
+
+#[test]
 fn a_protected_guest_migrates_only_to_a_host_that_the_cluster_hears_and_an_election_is_waited_for() {
     let host = Host::with(elsewhere(), true);
     let migrate = |answers, expected| {
@@ -185,6 +211,19 @@ fn a_protected_guest_migrates_only_to_a_host_that_the_cluster_hears_and_an_elect
     migrate(Vec::new(), "the agent of that host does not answer");
     migrate(vec![GuardAnswer::NoQuorum; 6], "reaches no quorum");
     migrate(vec![GuardAnswer::NoQuorum, confirmed()], "allowed");
+}
+
+#[test]
+fn a_guest_that_the_cluster_knows_migrates_only_once_the_log_has_its_arrival() {
+    let host = Host::with(elsewhere(), true);
+    let unknown = GuardAnswer::Confirmed(Ownership { location: Location::Unregistered, ..Ownership::default() });
+    for (answer, is_recorded, expected) in
+        [(confirmed(), false, "has not recorded"), (confirmed(), true, "allowed"), (unknown, false, "allowed")]
+    {
+        host.hook("migrate");
+        host.agent_answers_and_announces(vec![answer], is_recorded);
+        host.start(expected);
+    }
 }
 
 #[test]

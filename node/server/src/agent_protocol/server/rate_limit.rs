@@ -32,9 +32,15 @@ impl MessageRateLimiter {
         let cost = match message.kind {
             Some(Kind::Report(_) | Kind::DiskQuestion(_) | Kind::Definitions(_) | Kind::Addresses(_)) => REPORT_COST,
             Some(Kind::ListDisks(_)) => LIST_COST,
-            Some(Kind::Heartbeat(_) | Kind::Answer(_) | Kind::Peers(_) | Kind::State(_) | Kind::RenewMs(_)) | None => {
-                MESSAGE_COST
-            }
+            Some(
+                Kind::Heartbeat(_)
+                | Kind::Answer(_)
+                | Kind::Peers(_)
+                | Kind::State(_)
+                | Kind::RenewMs(_)
+                | Kind::ArrivalQuestion(_),
+            )
+            | None => MESSAGE_COST,
         };
         self.taken_until = self.taken_until.max(now) + cost;
         self.taken_until - (now + BURST)

@@ -66,6 +66,7 @@ pub(super) fn unseal_order(key: &ClusterKey, message: ControllerMessage) -> Opti
         ControllerMessage::Order(order) => order,
         other @ (ControllerMessage::Ack(_)
         | ControllerMessage::Lease(_)
+        | ControllerMessage::ArrivalLogged(_)
         | ControllerMessage::DiskAnswer(..)
         | ControllerMessage::DiskList(_)
         | ControllerMessage::DiskOrders(_)) => return Some(other),

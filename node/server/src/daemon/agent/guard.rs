@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use quorumfence_drivers::hypervisor::guard::{
-    DISK_QUESTION, DiskAnswer, GuardAnswer, GuardFiles, SERVER_ANSWER_TIMEOUT,
+    ARRIVAL_NOTICE, DISK_QUESTION, DiskAnswer, GuardAnswer, GuardFiles, SERVER_ANSWER_TIMEOUT,
 };
 use quorumfence_drivers::hypervisor::libvirt::Starts;
 use quorumfence_machine::InstanceId;
@@ -58,6 +58,9 @@ async fn answer(mut hook: UnixStream, agent: &Agent<Production>, starts: &Starts
     if instance == DISK_QUESTION {
         return answer_about_disks(hook, agent).await;
     }
+    if instance == ARRIVAL_NOTICE {
+        return announce_arrival(hook, agent).await;
+    }
     let answer = match starts.resumes(instance) {
         Some(resumes) => GuardAnswer::Ordered { resumes },
         None => {
@@ -70,6 +73,14 @@ async fn answer(mut hook: UnixStream, agent: &Agent<Production>, starts: &Starts
         }
     };
     hook.write_all(&serde_json::to_vec(&answer)?).await
+}
+
+async fn announce_arrival(mut hook: UnixStream, agent: &Agent<Production>) -> io::Result<()> {
+    let (mut instance, mut name) = (InstanceId([0; 16]), String::new());
+    hook.read_exact(&mut instance.0).await?;
+    (&mut hook).take(QUESTION_BYTES_MAX).read_to_string(&mut name).await?;
+    let is_logged = agent.announce_arrival(instance, &name).await;
+    hook.write_all(&serde_json::to_vec(&is_logged)?).await
 }
 
 async fn answer_about_disks(mut hook: UnixStream, agent: &Agent<Production>) -> io::Result<()> {

@@ -16,6 +16,7 @@
 use crate::command::{AgentReport, predates};
 use crate::id::{BootId, HostId, InstanceId};
 use crate::state::{AgentFacts, Host, HostState, Instance, State};
+use crate::time::Millis;
 use crate::token::LogIndex;
 
 /// Returns the hosts on which a guest may still run. A start anywhere else could make a second copy.
@@ -146,6 +147,14 @@ fn entry_to_postdate(state: &State, host: &Host, facts: &AgentFacts, guest: &Ins
 }
 
 impl State {
+    /// Returns whether a guest may migrate to a host: this boot of the host is up, and its inventory lists the guest and
+    /// is no older than `listed`. From then on, nothing starts the guest elsewhere before that host is heard or fenced.
+    pub fn expects_arrival(&self, host: &HostId, boot: BootId, guest: InstanceId, listed: Millis) -> bool {
+        let Some(host) = self.host(host) else { return false };
+        let Some(facts) = &host.agent else { return false };
+        host.up_boot() == Some(boot) && facts.boot == boot && facts.listed >= listed && facts.running.contains(&guest)
+    }
+
     /// Returns whether a report is recent enough to locate a guest, while the host's stored inventory is not. Such a
     /// report is worth committing even if it lists the same guests.
     pub fn refreshes_inventory(&self, host: &HostId, report: &AgentReport) -> bool {
