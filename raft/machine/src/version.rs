@@ -191,6 +191,8 @@ impl Version {
     pub(crate) const DECIDES_TOGETHER: Self = Self(7);
     /// From this one on a new leader abandons a watchdog's drill, and a reset that seems early blames no other cause.
     pub(crate) const DOUBTS_DRILL_TIMES: Self = Self(7);
+    /// A guest is not registered from the start guard's announcement of its arrival.
+    pub(crate) const AWAITS_ARRIVALS: Self = Self(7);
 }
 
 /// Returns the newest of the versions that the parts of a value need.

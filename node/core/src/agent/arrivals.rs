@@ -64,8 +64,15 @@ impl Arrivals {
 /// Reports that a guest is about to arrive, and returns whether the log has recorded that in time.
 pub(crate) async fn announce<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId, name: &str) -> bool {
     let began = shared.clock.now();
-    shared.arrivals.lock().unlisted.insert(instance, (name.into(), began));
-    let Some(arrival) = add_to_report(shared, instance, name) else { return false };
+    let arrival = loop {
+        shared.arrivals.lock().unlisted.insert(instance, (name.into(), shared.clock.now()));
+        match add_to_report(shared, instance, name) {
+            Some(arrival) => break arrival,
+            // An agent that has just started is still taking its first inventory.
+            None if shared.clock.now() - began < DEADLINE => E::Runtime::sleep(PAUSE).await,
+            None => return false,
+        }
+    };
 
     shared.arrivals.lock().awaited.insert(arrival, false);
     let is_logged = || shared.arrivals.lock().awaited.get(&arrival) == Some(&true);
@@ -105,7 +112,8 @@ fn list_as_arriving(rows: &mut Vec<InstanceReport>, id: InstanceId, name: &str) 
     match rows.binary_search_by_key(&id, |row| row.id) {
         Ok(index) if rows[index].state.is_here() => return false,
         Ok(index) => rows[index].state = InstanceState::Moving,
-        // This is how a guest is listed whose definition could not be read. The controller fills in its record.
+        // This is how a guest is listed whose definition could not be read. The controller fills in its record,
+        // and registers no guest from such a row.
         Err(index) => rows.insert(
             index,
             InstanceReport {

@@ -41,6 +41,8 @@ const QUORUM_PAUSE: Duration = Duration::from_millis(750);
 const ADMISSION_TRIES: u32 = 30;
 const ADMISSION_PAUSE: Duration = Duration::from_millis(100);
 
+const AGENT_SILENT: &str = "the agent of that host does not answer";
+
 /// The XML namespace of the stamp `<incoming id='…'/>`.
 const STAMP_NAMESPACE: &str = "https://quorumfence.dev/xmlns/incoming/1";
 
@@ -185,14 +187,10 @@ impl<'a> Hook<'a> {
                 Ok(GuardAnswer::Confirmed(_)) if !self.is_admitted_soon() => {
                     return Some("the cluster has not admitted that host since it booted");
                 }
-                // The cluster recovers no guest that it does not know.
-                Ok(GuardAnswer::Confirmed(known)) if known.location == Location::Unregistered => return None,
-                Ok(GuardAnswer::Confirmed(_)) if self.announce_arrival() => return None,
-                Ok(GuardAnswer::Confirmed(_)) => {
-                    return Some("the cluster has not recorded that the guest is on its way");
-                }
+                // This includes a guest that is not registered yet, since its source may register it at any moment.
+                Ok(GuardAnswer::Confirmed(_)) => return self.why_arrival_is_not_recorded(),
                 Ok(GuardAnswer::NoQuorum | GuardAnswer::Ordered { .. }) => std::thread::sleep(QUORUM_PAUSE),
-                Err(_) => return Some("the agent of that host does not answer"),
+                Err(_) => return Some(AGENT_SILENT),
             }
         }
         Some("the agent of that host reaches no quorum of controllers")
@@ -209,10 +207,14 @@ impl<'a> Hook<'a> {
         false
     }
 
-    /// Returns whether the log has recorded that the guest may run on this host from now on.
-    fn announce_arrival(&self) -> bool {
+    /// Announces the arrival. Returns `None` once the log has recorded that the guest may run on this host.
+    fn why_arrival_is_not_recorded(&self) -> Option<&'static str> {
         let notice = [&ARRIVAL_NOTICE.0[..], &self.instance.0, self.name.as_bytes()].concat();
-        self.ask_agent(&notice, SERVER_ANSWER_TIMEOUT).unwrap_or(false)
+        match self.ask_agent(&notice, SERVER_ANSWER_TIMEOUT) {
+            Ok(true) => None,
+            Ok(false) => Some("the cluster has not recorded that the guest is on its way"),
+            Err(_) => Some(AGENT_SILENT),
+        }
     }
 
     fn migration_refusal(&self, why: &str) -> String {

@@ -214,15 +214,15 @@ fn a_protected_guest_migrates_only_to_a_host_that_the_cluster_hears_and_an_elect
 }
 
 #[test]
-fn a_guest_that_the_cluster_knows_migrates_only_once_the_log_has_its_arrival() {
+fn a_protected_guest_migrates_only_once_the_log_has_its_arrival_even_if_it_is_not_registered() {
     let host = Host::with(elsewhere(), true);
     let unknown = GuardAnswer::Confirmed(Ownership { location: Location::Unregistered, ..Ownership::default() });
-    for (answer, is_recorded, expected) in
-        [(confirmed(), false, "has not recorded"), (confirmed(), true, "allowed"), (unknown, false, "allowed")]
-    {
-        host.hook("migrate");
-        host.agent_answers_and_announces(vec![answer], is_recorded);
-        host.start(expected);
+    for answer in [confirmed(), unknown] {
+        for (is_recorded, expected) in [(false, "has not recorded"), (true, "allowed")] {
+            host.hook("migrate");
+            host.agent_answers_and_announces(vec![answer.clone()], is_recorded);
+            host.start(expected);
+        }
     }
 }
 

@@ -76,8 +76,9 @@ async fn answer(mut hook: UnixStream, agent: &Agent<Production>, starts: &Starts
 }
 
 async fn announce_arrival(mut hook: UnixStream, agent: &Agent<Production>) -> io::Result<()> {
-    let (mut instance, mut name) = (InstanceId([0; 16]), String::new());
+    let mut instance = InstanceId([0; 16]);
     hook.read_exact(&mut instance.0).await?;
+    let mut name = String::new();
     (&mut hook).take(QUESTION_BYTES_MAX).read_to_string(&mut name).await?;
     let is_logged = agent.announce_arrival(instance, &name).await;
     hook.write_all(&serde_json::to_vec(&is_logged)?).await

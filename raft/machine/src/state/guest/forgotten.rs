@@ -7,6 +7,7 @@ use crate::id::InstanceId;
 use crate::outcome::InstanceState;
 use crate::state::State;
 use crate::token::LogIndex;
+use crate::version::Version;
 
 /// The state remembers at most this many forgotten guests. Past that, it drops the one that was forgotten first.
 pub const FORGOTTEN_MAX: usize = 10_000;
@@ -28,6 +29,12 @@ impl State {
         if self.forgotten.contains(&listing.id) {
             // Somebody has started it on purpose, past the start guard.
             return listing.state == InstanceState::Running;
+        }
+        // The start guard announces an arrival by its name alone. A later inventory has the guest's definition.
+        let is_only_announced =
+            listing.state == InstanceState::Moving && !listing.ha_enabled && listing.definition.is_empty();
+        if is_only_announced && self.version() >= Version::AWAITS_ARRIVALS {
+            return false;
         }
         // A guest that migrated away is registered by its new host.
         listing.state != InstanceState::Migrated

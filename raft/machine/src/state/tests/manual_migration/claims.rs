@@ -5,7 +5,8 @@ use crate::command::{Change, Uncertainty, Verdict};
 use crate::outcome::InstanceState;
 use crate::reply::Rejected;
 use crate::state::tests::rig::{OFF, Rig, boot, host, instance};
-use crate::state::{HostState, ProofClass, Settings, awaited_inventories};
+use crate::state::{HostState, ProofClass, Settings, awaited_inventories, may_run_on};
+use crate::time::Millis;
 use crate::token::{LogIndex, Token};
 
 fn is_recovered(rig: &Rig, number: u8) -> bool {
@@ -313,4 +314,20 @@ fn stop_reported_by_a_lost_owner_does_not_drop_a_claim() {
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
     send_requested_inventories(&mut rig);
     assert!(is_recovered(&rig, 2));
+}
+
+#[test]
+fn an_announced_arrival_registers_no_guest_and_still_counts_once_its_source_has_registered_it() {
+    let mut rig = Rig::green().upgraded();
+    let mut announced = Rig::list(3, &[3, 5]);
+    let row = &mut announced.instances[1];
+    (row.state, row.ha_enabled, row.definition) = (InstanceState::Moving, false, "".into());
+    report(&mut rig, 3, announced);
+    assert!(rig.state.instance(&instance(5)).is_none());
+    assert!(rig.state.expects_arrival(&host(3), boot(3), instance(5), Millis::ZERO));
+
+    rig.report(2, 2, &[2, 5]);
+    rig.fence(2);
+    assert_eq!(owner(&rig, 5).0, host(2));
+    assert_eq!(Vec::from_iter(may_run_on(&rig.state, instance(5)).map(|host| host.id.clone())), [host(3)]);
 }
