@@ -79,13 +79,21 @@ fn without_guard(state: &State, host: &Host, details: &HostDetails) -> Finding {
                       Otherwise run 'systemctl start quorumfence-guard'.";
         return finding.advise(advice, [Op::InstallGuard.with("--container")]).after(RESTART_GRACE).blocking_arming();
     }
-    let finding = if details.unguarded.is_empty() {
-        Finding::hint(Code::GuardNotLoaded, host, not_loaded)
-    } else {
+    let finding = if !details.unguarded.is_empty() {
         // One command there would start a second copy.
         let guests = named(&Vec::from_iter(details.unguarded.iter().map(|guest| state.guest_name(guest))));
         let text = format!("{id} has no start guard, and has definitions of other hosts' guests: {guests}");
         Finding::new(Code::Unguarded, host, text).blocking_arming()
+    } else if state.instances().any(|guest| guest.ha_enabled && guest.owner != *id) {
+        Finding::new(Code::Unguarded, host, not_loaded)
+            .plural("hosts have no start guard")
+            .meaning(
+                "A guest can migrate there without the cluster's knowledge. It then runs twice if its old host dies.",
+            )
+            .after(RESTART_GRACE)
+            .blocking_arming()
+    } else {
+        Finding::hint(Code::GuardNotLoaded, host, not_loaded)
     };
     // The package leaves the guard off where libvirt may not run hooks. Installing it there would stop every start.
     finding.advise(

@@ -1,10 +1,11 @@
 //! Checks of settings that are valid, and yet make a wait shorter than the thing that it waits for.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, Subject};
 use crate::segment::Segment;
+use crate::state::fence::together::AT_ONCE;
 use crate::state::{Host, Settings, State};
 use crate::time::Millis;
 
@@ -17,9 +18,14 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
         let remedies = [Op::ExportSettings.plain(), Op::ApplySettings.with("FILE")];
         findings.push(finding.advise("{} prints a file to edit, and {} applies it.", remedies));
     }
-    let used = BTreeSet::from_iter(state.hosts().filter_map(Host::segment));
-    for segment in state.segments().filter(|segment| used.contains(&segment.id)) {
-        check_segment(&settings, segment, findings);
+    let mut sizes = BTreeMap::new();
+    for segment in state.hosts().filter_map(Host::segment) {
+        *sizes.entry(segment).or_default() += 1;
+    }
+    for segment in state.segments() {
+        if let Some(hosts) = sizes.get(&segment.id) {
+            check_segment(&settings, segment, *hosts, findings);
+        }
     }
 }
 
@@ -42,15 +48,25 @@ fn of_cluster(settings: &Settings, lease: Millis) -> Vec<Finding> {
     found
 }
 
-fn check_segment(settings: &Settings, segment: &Segment, findings: &mut Findings) {
+fn check_segment(settings: &Settings, segment: &Segment, hosts: u32, findings: &mut Findings) {
     let id = &segment.id;
     let asked_for = segment.check_interval.times(u64::from(segment.failure_threshold));
     let silence = segment.silence_limit(settings);
     let hint = |text: String| Finding::hint(Code::HastySegment, segment, text);
-    if silence < SILENCE_MIN {
+    let wait_longer = [Op::SetSegment.with("--failure-threshold 3 --check-interval 30s")];
+    // A host that writes storage heartbeats is not powered off, however short its wait is.
+    if silence < AT_ONCE && hosts > settings.storm_fences_max && segment.policy.storage_heartbeat.is_unset() {
+        let text =
+            format!("segment {id} waits only {silence} for a silent host, which is too short for the storm limit");
+        let finding = Finding::new(Code::HastySegment, segment, text)
+            .plural("segments wait too briefly for the storm limit")
+            .meaning("If a switch fails, the first hosts are powered off before the cluster has missed the others.")
+            .advise("Wait 90 s with {}, or set up storage heartbeats.", wait_longer);
+        findings.push(finding.blocking_arming());
+    } else if silence < SILENCE_MIN {
         let finding = hint(format!("segment {id} powers a silent host off after only {silence}"))
             .plural("segments wait less than 30 s for a silent host")
-            .advise("Wait 90 s with {}.", [Op::SetSegment.with("--failure-threshold 3 --check-interval 30s")]);
+            .advise("Wait 90 s with {}.", wait_longer);
         findings.push(finding);
     }
     if asked_for < silence {

@@ -248,6 +248,8 @@ codes! {
         "If it hangs, it gets the full wait.";
     NoOutlets = "no_outlets", Host, "hosts have no switched outlets",
         "If it goes dark together with its BMC, its guests wait for a person.";
+    HastySegment = "hasty_segment", Segment, "",
+        "A short network outage powers healthy hosts off. A longer wait does not delay a host that reads off.";
     GuardNotLoaded = "guard_not_loaded", Host, "hosts have a libvirt that has not loaded the start guard",
         "A host that returns from a fence could start its former guests a second time.";
     StorageDiffers = "storage_differs", Host, "",
@@ -262,8 +264,6 @@ codes! {
         "If only its agent fails, it is taken for dead although its guests are running.";
     AgentLimited = "agent_limited", Host, "",
         "The cluster cannot use the host as its segment intends.";
-    HastySegment = "hasty_segment", Segment, "",
-        "A short network outage powers healthy hosts off. A longer wait does not delay a host that reads off.";
     SlowHeartbeats = "slow_heartbeats", Cluster, "",
         "A single heartbeat that is late makes every controller ask that host's BMC.";
     NoneProtected = "none_protected", Cluster, "",

@@ -28,10 +28,18 @@ fn a_healthy_site_needs_nobody_even_if_no_controller_reports_its_checks() {
 fn a_missing_guard_needs_a_person_where_a_guest_could_start_twice() {
     let mut site = Site::new();
     site.edit_details(3, |details| details.guard_missing = true);
-    assert_eq!(site.texts(Code::GuardNotLoaded), ["libvirt has not loaded the start guard on host3"]);
-    assert_eq!(site.alarms(), NONE);
+    assert_eq!(site.alarms(), NONE, "libvirt may be restarting");
     site.edit_details(3, |details| details.unguarded = [instance(FIRST)].into());
     assert_eq!(site.alarms(), ["unguarded"]);
+}
+
+#[test]
+fn a_missing_guard_stops_the_first_arming_and_needs_a_person_where_a_guest_could_arrive_unseen() {
+    let mut site = Site::new();
+    site.edit_details(3, |details| details.guard_missing = true);
+    let found = site.wait(31).found(Code::Unguarded).remove(0);
+    assert_eq!(found.text, "libvirt has not loaded the start guard on host3");
+    assert!(found.needs_person() && found.blocks_arming, "{found:?}");
 }
 
 fn compute_site() -> Site {
@@ -235,6 +243,19 @@ fn a_shared_link_is_explained_by_what_the_place_is_used_for() {
     assert_eq!(site.texts(Code::SharedLink), [mailbox]);
     site.edit_segment(|segment| *segment.policy.storage_heartbeat = HeartbeatSetting::Directory("/srv/ha".into()));
     assert_eq!(site.texts(Code::SharedLink), [mailbox, heartbeats]);
+}
+
+#[test]
+fn a_wait_that_defeats_the_storm_limit_stops_the_first_arming_and_needs_a_person() {
+    let is_refused = |storm_fences_max, interval| {
+        let mut site = Site::new();
+        site.edit_cluster(|cluster| cluster.settings.storm_fences_max = storm_fences_max);
+        site.edit_segment(|segment| segment.check_interval = Millis(interval));
+        site.found(Code::HastySegment).iter().any(|found| found.needs_person() && found.blocks_arming)
+    };
+    assert!(is_refused(2, 9999));
+    assert!(!is_refused(2, 10_000), "the hosts that fail at once are all silent by then");
+    assert!(!is_refused(3, 9999), "the limit allows the power-off of all three hosts anyway");
 }
 
 #[test]
