@@ -13,7 +13,7 @@ use crate::policy::reconciler::{NextStep, next_step, servers};
 use crate::state::desired::{GIVE_UP_AFTER, StartHold};
 use crate::state::guest::disks::name_on_host;
 use crate::state::guest::migration::offline::offline_obstacle;
-use crate::state::{Cluster, Host, Instance, RecoveryStage, State};
+use crate::state::{Cluster, Host, Instance, RecoveryStage, State, may_run_on};
 use crate::time::{ClusterTime, Millis, WallMillis, span};
 
 /// A guest's operating system has shut down within this time, or has ignored the request.
@@ -71,7 +71,7 @@ impl State {
         let host = &guest.owner;
         let text = match next_step(self, guest, outage, clock) {
             NextStep::Start(at) => return (self.describe_start(guest, outage, clock), Some(at)),
-            NextStep::Recover => return describe_recovery(guest, clock),
+            NextStep::Recover => return describe_recovery(self, guest, clock),
             NextStep::Evict => format!("{host} stops it, so that another host can run it"),
             NextStep::Park => "it is left to a person".into(),
             NextStep::Person if outage.cause == OutageCause::IoError => {
@@ -254,8 +254,13 @@ fn describe_intent(intent: Intent) -> &'static str {
     }
 }
 
-fn describe_recovery(guest: &Instance, clock: ClusterTime) -> (String, Option<ClusterTime>) {
+fn describe_recovery(state: &State, guest: &Instance, clock: ClusterTime) -> (String, Option<ClusterTime>) {
     let Some(recovery) = &guest.recovery else { return (String::new(), None) };
+    if guest.assignment().is_none()
+        && let Some(Host { id, .. }) = may_run_on(state, guest.id).next()
+    {
+        return (format!("it may be running on {id}, so it waits until that host reports or is fenced"), None);
+    }
     let pause_ends = Some(recovery.not_before).filter(|end| *end > clock);
     match &recovery.stage {
         RecoveryStage::Assigned(order) => (format!("{} starts it", order.host), None),

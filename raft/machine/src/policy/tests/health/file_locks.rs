@@ -1,4 +1,4 @@
-//! What is said while a recovered guest waits for the locks of its former host.
+//! File locks: the texts that are shown while a recovered guest waits for the locks of its former host.
 
 use super::*;
 use crate::guest::{GuestFile, StateKind};
