@@ -72,6 +72,34 @@ fn a_chat_that_refuses_everything_gets_every_message_once_it_is_repaired() {
 }
 
 #[test]
+fn a_refused_message_takes_no_other_of_its_digest_with_it() {
+    let (site, chat) = (site(), Receiver::start());
+    site.must(&format!("notify set chat --protocol slack --url {} --topic cluster.armed,cluster.disarmed", chat.url));
+    chat.answers(|_| (503, ""));
+    switch(&site, 0..2, 0);
+    chat.answers(|body| if body.contains("on#0.") { (422, "") } else { (200, "") });
+
+    let all: String = chat.until("on#1.").into_iter().map(|request| request.body).collect();
+    assert_eq!(["off#0.", "on#0.", "off#1.", "on#1."].map(|reason| all.matches(reason).count()), [1, 0, 1, 1]);
+}
+
+#[test]
+fn a_mail_that_a_content_filter_refuses_holds_no_later_one_back() {
+    let mut site = site();
+    let smtp = start_smtp(&mut site);
+    site.must(&format!(
+        "notify set ops --protocol mail --url smtp+starttls://{smtp} --ca-file smtp.pem --from ha@example.org \
+         --to ops@example.org --topic cluster.armed,cluster.disarmed"
+    ));
+    site.must("disarm --reason lottery");
+    site.must("arm --reason repaired");
+
+    site.lab.eventually(&words("notify list"), |ran| ran.out.contains("1 refused for ops@example.org: it answered 554"));
+    let [mail] = &mails(&site)[..] else { panic!("{:?}", mails(&site)) };
+    assert!(mail.contains("repaired"), "{mail}");
+}
+
+#[test]
 fn a_relay_whose_certificate_is_a_cas_gets_advice_that_works() {
     let mut site = Site::start(1);
     let mut test_with = |extensions: &str| {

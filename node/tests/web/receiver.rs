@@ -96,6 +96,7 @@ fn read(stream: &TcpStream) -> Option<(BTreeMap<String, String>, String)> {
 /// Starts an SMTP server that requires STARTTLS and keeps its mail in `mail/new`, and returns its address.
 ///
 /// It refuses `left@example.org` while the file `left` exists, and takes 12 s for a mail while the file `slow` does.
+/// Its content filter refuses the word `lottery`.
 pub(crate) fn start_smtp(site: &mut Site) -> String {
     let own = rcgen::generate_simple_self_signed([own_ip()]).expect("a certificate");
     write(&site.lab.path("smtp.pem"), &own.cert.pem());

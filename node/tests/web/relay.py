@@ -16,6 +16,8 @@ class Relay(Mailbox):
         return "250 OK"
 
     async def handle_DATA(self, server, session, envelope):
+        if b"lottery" in envelope.content:
+            return "554 5.6.0 message content rejected"
         envelope.content = f"X-Greeting: {session.host_name}\r\n".encode() + envelope.content
         answer = await super().handle_DATA(server, session, envelope)
         if Path("slow").exists():

@@ -25,7 +25,7 @@ const BATCH_MAX: usize = 100;
 /// A cursor is moved over this many events that its target does not want, long before they are pruned.
 const SKIPPED_MAX: u64 = 1000;
 
-/// After this many errors in a row the next message is tried, to see whether the error is about this one.
+/// After this many errors in a row, other messages are tried, to see whether the error is about one of them.
 const ERRORS_MAX: usize = 4;
 
 /// A delivery that takes longer is shown as failing while it goes on.
@@ -221,7 +221,13 @@ impl<'a, E: Environment> Recipient<'a, E> {
                     self.settle(part, None);
                     rest
                 }
-                Err(Failure { kind: FailureKind::TooLarge, .. }) if part.len() > 1 => {
+                Err(failure) if failure.is_temporary() => return Err(failure),
+                Err(failure) if failure.kind == FailureKind::Error && self.errors + 1 < ERRORS_MAX => {
+                    self.errors += 1;
+                    return Err(failure);
+                }
+                // One bad message must not take the others of its digest with it.
+                Err(_) if part.len() > 1 => {
                     most = part.len() / 2;
                     messages
                 }
@@ -231,7 +237,7 @@ impl<'a, E: Environment> Recipient<'a, E> {
         Ok(())
     }
 
-    /// Finds out whether a receiver refuses just this part, and returns what is left to send.
+    /// Finds out whether a receiver refuses just this one message, and returns what is left to send.
     ///
     /// A chat that is switched off refuses everything, with the same status as a bad message. So a message is skipped only
     /// if it is refused again after a later one was accepted.
@@ -241,13 +247,7 @@ impl<'a, E: Environment> Recipient<'a, E> {
         rest: &'m [Message],
         failure: Failure,
     ) -> Result<&'m [Message], Failure> {
-        if failure.is_temporary() {
-            return Err(failure);
-        }
         self.errors += 1;
-        if failure.kind == FailureKind::Error && self.errors < ERRORS_MAX {
-            return Err(failure);
-        }
         // The next messages may be bad too, so each round tries one more.
         for (place, later) in rest.chunks(1).take(self.errors).enumerate() {
             match self.send(later).await {
