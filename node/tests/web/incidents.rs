@@ -89,6 +89,26 @@ mod slow {
 
     #[test]
     #[ignore = "needs ipmi_sim"]
+    fn the_link_in_an_alert_opens_the_incident_for_a_login_at_another_controller_than_the_leader() {
+        let mut site = Site::armed(3);
+        site.link(3);
+        if site.leader() != 3 {
+            site.must("leader transfer 3");
+        }
+        let login = site.must("console login");
+        let (console, _) = login.split_once("/login/").expect("a link");
+        let session = Http::log_in(login.trim(), None);
+        let hook = Receiver::webhook(&site, "hook");
+
+        site.cut_power(2);
+        let alert = hook.until("/incidents/").pop().expect("a request").json();
+        let link = alert["data"]["link"].as_str().expect("a link");
+        let path = link.strip_prefix(console).unwrap_or_else(|| panic!("{link} is not at {console}"));
+        assert!(session.get(path).text.contains("host2 lost power"));
+    }
+
+    #[test]
+    #[ignore = "needs ipmi_sim"]
     fn a_fence_that_gives_up_is_told_with_its_guests_and_is_one_record_everywhere() {
         let mut site = Site::start(3);
         site.add_hosts_with(UNPROTECTED);

@@ -22,6 +22,7 @@ use tokio::time::sleep;
 use super::{commit, leads};
 use crate::service::Node;
 use crate::service::protection::Protection;
+use crate::service::protection::observe::first_console_url;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -194,10 +195,6 @@ fn describe(protection: &Protection, incidents: &[&Incident], console: Option<&s
     (lines.join("\n"), console.map(|url| format!("{url}{path}")).unwrap_or_default())
 }
 
-fn console_url<E: Environment>(node: &Node<E>) -> Option<String> {
-    node.console.borrow().as_ref().map(|logins| logins.url.clone())
-}
-
 /// Returns the announced incidents that still need a person, oldest first.
 pub(super) fn waiting(protection: &Protection) -> Vec<&Incident> {
     let held = protection.health.present.outages.iter().filter(|outage| outage.holds_incident_for(Party::Person));
@@ -212,7 +209,7 @@ pub(super) fn reminder<E: Environment>(
     protection: &Protection,
     incidents: &[&Incident],
 ) -> IncidentNews {
-    let (text, link) = describe(protection, incidents, console_url(node).as_deref());
+    let (text, link) = describe(protection, incidents, first_console_url(node).as_deref());
     IncidentNews {
         incidents: incidents.iter().map(|incident| incident.number).collect(),
         phase: IncidentPhase::Waiting,
@@ -251,7 +248,7 @@ pub(super) async fn run<E: Environment>(node: &Node<E>) {
         let all = statuses(&protection);
         for batch in batcher.due(&all, node.clock.now()) {
             for part in batch.chunks(INCIDENTS_MAX) {
-                let news = news(&protection, part, console_url(node).as_deref());
+                let news = news(&protection, part, first_console_url(node).as_deref());
                 commit(node, Change::Finding(FindingChange::Incidents(Box::new(news)))).await;
             }
         }

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 use tonic::Request;
+use tonic::metadata::MetadataValue;
 
 use super::{Reply, ReplyStream, auth, respond, respond_stream};
+use crate::service::protection::observe::{CONSOLE_HEADER, own_console_url};
 use crate::service::{
     Node, api_tokens, arming, audit, authority, backup, certificates, cluster_key, diagnostics, dry_run, enrolment,
     events, explain, fences, hosts, incidents, instances, lifecycle, logins, members, notify_targets, placement,
@@ -38,6 +40,15 @@ macro_rules! rpcs {
 
             async fn read_only_login(&self, request: Request<pb::ReadOnlyLoginRequest>) -> Reply<pb::ConsoleLoginReply> {
                 respond(logins::read_only_link(&self.node, auth::claims(&request)?, request.get_ref()))
+            }
+
+            async fn observe(&self, request: Request<pb::Unit>) -> Reply<pb::ObserveReply> {
+                let caller = auth::user(&self.node, &request)?;
+                let mut response = respond(protection::observe(&self.node, &caller, request.into_inner()).await)?;
+                if let Some(url) = own_console_url(&self.node) {
+                    response.metadata_mut().insert_bin(CONSOLE_HEADER, MetadataValue::from_bytes(url.as_bytes()));
+                }
+                Ok(response)
             }
 
             $(type $stream = ReplyStream<pb::$item>;)*
@@ -111,7 +122,6 @@ rpcs! {
         foresee(ForeseeRequest) -> ForeseeReply = dry_run::run;
         what_if(WhatIfRequest) -> WhatIfReply = what_if::show;
         finding_set(FindingSetRequest) -> MutationReply = protection::set_finding;
-        observe(Unit) -> ObserveReply = protection::observe;
         api_token_create(ApiTokenCreateRequest) -> MutationReply = api_tokens::create;
         api_token_list(ReadRequest) -> ApiTokenListReply = api_tokens::list;
         api_token_revoke(IntegrationRequest) -> MutationReply = api_tokens::revoke;

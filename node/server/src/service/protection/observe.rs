@@ -36,11 +36,16 @@ const DELIVERY_GRACE: Millis = Millis(10_000);
 /// The search for the guest that this controller runs in reads every guest, so it is made only this often.
 const OWN_GUEST_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The header of an answer in which a controller names the address of its console. A released message gains no field.
+pub(crate) const CONSOLE_HEADER: &str = "quorumfence-console-bin";
+
 /// Another controller's last answer.
 #[derive(Debug)]
 struct Answer {
     report: SelfReport,
     leadership: Leadership,
+    /// Where browsers reach its console, if it serves one.
+    console_url: Option<String>,
 }
 
 /// What a controller has seen of leaders since its start.
@@ -161,6 +166,21 @@ pub async fn observe<E: Environment>(node: &Node<E>, caller: &Caller, _: pb::Uni
     })
 }
 
+pub(crate) fn own_console_url<E: Environment>(node: &Node<E>) -> Option<String> {
+    node.console.borrow().as_ref().map(|logins| logins.url.clone())
+}
+
+/// Returns the address at which `console login` logs a browser in: that of the first controller that answers and serves
+/// a console. A browser has no login at any other address.
+pub(crate) fn first_console_url<E: Environment>(node: &Node<E>) -> Option<String> {
+    let mut urls = BTreeMap::from([(node.description.controller, own_console_url(node))]);
+    let kept = node.assessor.observer.kept();
+    for (id, answer) in kept.answers.iter().filter(|(id, _)| !kept.silent.contains(id)) {
+        urls.insert(*id, answer.console_url.clone());
+    }
+    urls.into_values().flatten().next()
+}
+
 /// Returns the inputs that need no copy of the state.
 pub(super) async fn gather<E: Environment>(node: &Node<E>) -> Result<Inputs, Error> {
     let mut reports = BTreeMap::from([(node.controller.replica().id(), own(node).await?)]);
@@ -190,9 +210,15 @@ fn others<E: Environment>(node: &Node<E>) -> (Client, Vec<ControllerId>) {
 }
 
 async fn ask<E: Environment>(node: &Node<E>, mut client: Client, id: ControllerId, limit: Duration) {
-    let reply = timeout(limit, client.ask(id, async |mut stub: Stub| stub.observe(pb::Unit {}).await)).await;
+    let observe = async |mut stub: Stub| {
+        let response = stub.observe(pb::Unit {}).await?;
+        let header = response.metadata().get_bin(CONSOLE_HEADER).and_then(|url| url.to_bytes().ok());
+        let console_url = header.and_then(|url| String::from_utf8(url.to_vec()).ok());
+        Ok(response.map(|reply| (reply, console_url)))
+    };
+    let reply = timeout(limit, client.ask(id, observe)).await;
     let at = node.clock.now();
-    let answer = reply.ok().and_then(Result::ok).and_then(|reply| {
+    let answer = reply.ok().and_then(Result::ok).and_then(|(reply, console_url)| {
         let leads_since = reply.leading_for_ms.map(|lasted| at - Millis(lasted));
         let report = SelfReport {
             at,
@@ -200,7 +226,8 @@ async fn ask<E: Environment>(node: &Node<E>, mut client: Client, id: ControllerI
             checks: reply.checks.map(ControllerChecks::try_from).transpose().ok()?,
             clock: reply.clock_ms.map(ClusterTime),
         };
-        Some(Answer { report, leadership: Leadership { first_term: reply.first_term, leads_since } })
+        let leadership = Leadership { first_term: reply.first_term, leads_since };
+        Some(Answer { report, leadership, console_url })
     });
     let mut kept = node.assessor.observer.kept();
     if let Some(answer) = answer {
