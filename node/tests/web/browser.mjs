@@ -124,7 +124,7 @@ const journeys = {
     await press(page, "Create segment");
     await page.getByRole("status").getByText("rack created").waitFor();
     await follow(page, "Audit trail");
-    await page.getByRole("row", { name: /segment rack created operator sso:ada@example.org/ }).waitFor();
+    await page.getByRole("row", { name: /segment rack was created operator sso:ada@example.org/ }).waitFor();
     assert.equal(await page.getByRole("status").count(), 0);
 
     const thief = await browser.newPage();
@@ -154,13 +154,13 @@ const journeys = {
     await follow(page, "Events");
     await type(page, "Host", "half-typed");
     execFileSync(given.program, ["segment", "create", "rack", "--context", given.context]);
-    await sees(page, "segment rack created");
+    await sees(page, "segment rack was created");
     assert.equal(await page.getByLabel("Host").inputValue(), "half-typed");
     // A proxy's own page, whatever its status, leaves the last one in place.
     for (const status of [403, 401, 200]) {
       await page.route("**/events?*", (route) => route.fulfill({ status, contentType: "text/html", body: "<h1>Refused</h1>" }));
       await sees(page, "is not being updated");
-      assert.ok(await page.getByText("segment rack created").isVisible());
+      assert.ok(await page.getByText("segment rack was created").isVisible());
       await page.unrouteAll();
       await page.getByText("is not being updated").waitFor({ state: "hidden" });
     }

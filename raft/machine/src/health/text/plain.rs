@@ -1,12 +1,18 @@
-//! The events of an outage in plain words. Tokens and UUIDs stay in [`EventRecord::message`], which programs and the
+//! Events in plain words. Tokens and UUIDs stay in [`EventRecord::message`], which programs and the
 //! audit trail get.
 
+use super::settings::{describe_segment, describe_switches};
 use crate::command::{Destination, Uncertainty, Verdict};
 use crate::event::{Event, EventRecord};
+use crate::fallback::FallbackEvent;
 use crate::guest::GuestEvent;
 use crate::id::HostId;
+use crate::lifecycle::HostEvent;
+use crate::location::PolicyEvent;
+use crate::monitor::{Failure, MonitorEvent};
 use crate::outcome::Outcome;
 use crate::state::Proof;
+use crate::time::{Millis, span};
 
 impl EventRecord {
     /// Returns the event as a sentence for people.
@@ -14,6 +20,7 @@ impl EventRecord {
     pub fn plain_message(&self) -> String {
         let id = self.event.guest().map(|id| id.to_string()).unwrap_or_default();
         let guest = if self.instance_name.is_empty() { &id } else { &self.instance_name.0 };
+        let without_uuid = || self.message().replacen(&format!(" ({id})"), "", 1);
         match &self.event {
             Event::VoteCast { controller, host, verdict } => match verdict {
                 Verdict::Alive { .. } => format!("{controller} hears {host}"),
@@ -62,8 +69,85 @@ impl EventRecord {
             Event::InstanceStays { host, why, .. } => format!("{guest} stays on {host}: {why}"),
             Event::InstanceChanged { host, what: GuestEvent::Fault(kind), .. } => format!("{guest} {kind} on {host}"),
             Event::InstanceChanged { host, what, .. } => format!("{guest} on {host}: {what}"),
-            _ => self.message().replacen(&format!(" ({id})"), "", 1),
+            Event::InstanceRegistered { name, host, .. } => format!("the cluster has found the guest {name} on {host}"),
+            Event::InstanceMoved { from, to, .. } => format!("{guest} has moved from {from} to {to}"),
+            Event::InstanceStray { host, owner, .. } => format!("{guest} was found on {host}, and belongs to {owner}"),
+            Event::EvacuationUnknown { host, .. } => {
+                format!("Nova did not say which servers it had on {host}, so some may still be down")
+            }
+            Event::HostChanged { host, what } => host_change(host, what, guest).unwrap_or_else(without_uuid),
+            event => change_of_setup(event).unwrap_or_else(without_uuid),
         }
+    }
+}
+
+/// Returns the sentence for an event that an operator has caused, unless the event's own text is one.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other events are plain as they are")]
+fn change_of_setup(event: &Event) -> Option<String> {
+    Some(match event {
+        Event::ClusterCreated { name } => format!("the cluster {name} was created"),
+        Event::SettingsChanged { .. } => "the cluster's settings were changed".into(),
+        Event::Armed { reason } => format!("the cluster was armed: {reason}"),
+        Event::Disarmed { reason } => format!("the cluster was disarmed: {reason}"),
+        Event::RearmPlanned { after } => format!("the cluster arms itself again in {}", rounded(*after)),
+        Event::Rearmed => "the cluster has armed itself again, as planned".into(),
+        Event::JoinTokenCreated { id } => format!("the join token {id} was created"),
+        Event::JoinTokenRevoked { id } => format!("the join token {id} was revoked"),
+        Event::AgentJoined { host } => format!("the agent of {host} has joined"),
+        Event::SegmentCreated { segment } => format!("segment {segment} was created"),
+        Event::SegmentDeleted { segment } => format!("segment {segment} was deleted"),
+        Event::PolicyChanged(PolicyEvent::Segment(segment)) => {
+            format!(
+                "segment {} was changed, and now has these settings: {}",
+                segment.id,
+                describe_segment(segment, rounded)
+            )
+        }
+        Event::PolicyChanged(PolicyEvent::Switches(switches)) => describe_switches(switches, rounded),
+        Event::HostEnrolled { host, levels } => match levels.len() {
+            0 => format!("{host} was enrolled without a fencing device"),
+            1 => format!("{host} was enrolled with one fencing level"),
+            count => format!("{host} was enrolled with {count} fencing levels"),
+        },
+        Event::MaintenanceStarted { host, reason } => format!("{host} is in maintenance: {reason}"),
+        Event::MaintenanceEnded { host } => format!("{host} is out of maintenance"),
+        _ => return None,
+    })
+}
+
+/// Returns the sentence for an event of a host whose own text has a token, a UUID or an exact time.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other events are plain as they are")]
+fn host_change(host: &HostId, what: &HostEvent, guest: &str) -> Option<String> {
+    Some(match what {
+        HostEvent::FenceWithdrawn { why, .. } => format!("the fence of {host} was withdrawn: {why}"),
+        HostEvent::DrillPassed { level, off_took, boot_took } => format!(
+            "{host} passed the drill of level {}: it was off after {}, and back {} after the power-on",
+            u16::from(*level) + 1,
+            rounded(*off_took),
+            rounded(*boot_took)
+        ),
+        HostEvent::Fallback(FallbackEvent::WatchdogArmed(timeout)) => {
+            format!("{host} has armed its watchdog, with a timeout of {}", rounded(*timeout))
+        }
+        HostEvent::Fallback(FallbackEvent::MailboxClosed(wait)) => {
+            format!("{host} can no longer renew its lease, so its watchdog resets it within {}", rounded(*wait))
+        }
+        HostEvent::Monitor(MonitorEvent::Failed { what: Failure::Guest(_, kind), .. }) if !guest.is_empty() => {
+            format!("{guest} {kind} on {host}")
+        }
+        _ => return None,
+    })
+}
+
+/// Writes a duration as people say it. Tenths of a second matter only in a short one.
+fn rounded(time: Millis) -> String {
+    let tenths = time.0.saturating_add(50) / 100;
+    if time < Millis(1000) {
+        format!("{} ms", time.0)
+    } else if tenths < 100 && !tenths.is_multiple_of(10) {
+        format!("{}.{} s", tenths / 10, tenths % 10)
+    } else {
+        span(Millis(time.0.saturating_add(500)))
     }
 }
 
@@ -79,5 +163,26 @@ fn fenced(host: &HostId, proof: &Proof) -> String {
         Proof::Human { operator, reason } => format!("{operator} confirms that {host} is off: {reason}"),
         Proof::StorageBlocked { .. } => format!("Ceph refuses {host}, so its guests cannot write there any more"),
         Proof::LeaseExpired { .. } => format!("the watchdog of {host} has reset it"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tests_rig::Rig;
+
+    #[test]
+    fn times_are_rounded_as_people_say_them() {
+        let times = [250, 1000, 1460, 1960, 29_997, 90_000, 900_000].map(|millis| rounded(Millis(millis)));
+        assert_eq!(times, ["250 ms", "1 s", "1.5 s", "2 s", "30 s", "90 s", "15 min"]);
+    }
+
+    #[test]
+    fn a_changed_segment_is_a_sentence_without_exact_times() {
+        let mut segment = Rig::green().state.segments().next().unwrap().clone();
+        (segment.failure_threshold, segment.check_interval) = (3, Millis(30_000));
+        let sentence = change_of_setup(&Event::PolicyChanged(PolicyEvent::Segment(Box::new(segment)))).unwrap();
+        assert!(sentence.contains("was changed, and now has these settings: HA on, 3 checks of 30 s"), "{sentence}");
+        assert!(!sentence.contains(".000"), "{sentence}");
     }
 }

@@ -10,6 +10,7 @@ use crate::integration::{IntegrationChange, IntegrationEvent};
 use crate::location::{LocationPolicy, PolicyChange, PolicyEvent};
 use crate::openstack::rules::Rules;
 use crate::placement::{PlacementChange, Planning};
+use crate::segment::Segment;
 use crate::switches::SegmentSwitches;
 use crate::time::Millis;
 
@@ -28,55 +29,9 @@ impl fmt::Display for PolicyChange {
 
 impl fmt::Display for PolicyEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let switch = |on| if on { "on" } else { "off" };
         match self {
             Self::Segment(segment) => {
-                let policy = &segment.policy;
-                write!(
-                    f,
-                    "segment {} changed: HA {}, {} checks of {}, evacuation {}, minimum healthy {} %, power-on {}, stop grace {}",
-                    segment.id,
-                    switch(policy.enabled),
-                    segment.failure_threshold,
-                    segment.check_interval,
-                    switch(segment.evacuation_enabled),
-                    segment.minimum_healthy_percent,
-                    switch(policy.power_on),
-                    policy.stop_grace,
-                )?;
-                if !policy.storage_heartbeat.is_unset() {
-                    write!(f, ", storage heartbeats in {}", *policy.storage_heartbeat)?;
-                }
-                if !policy.announce.is_on {
-                    f.write_str(", announcements off")?;
-                }
-                if *policy.recover_after_shutdown {
-                    f.write_str(", recovery after a shutdown on")?;
-                }
-                if policy.guest_checks.interval != Millis::ZERO {
-                    write!(f, ", guest checks every {}", policy.guest_checks.interval)?;
-                }
-                if policy.guest_checks.threshold != 0 {
-                    write!(f, ", a guest hangs after {} checks", policy.guest_checks.threshold)?;
-                }
-                if policy.evacuations.at_once != 0 {
-                    write!(f, ", {} evacuations at once", policy.evacuations.at_once)?;
-                }
-                if policy.evacuations.timeout != Millis::ZERO {
-                    write!(f, ", an evacuation may take {}", policy.evacuations.timeout)?;
-                }
-                if !policy.reactions.is_unset() {
-                    write!(f, ", recovery from {} after {}", policy.reactions.failures, policy.reactions.wait)?;
-                }
-                if *policy.protect_all {
-                    f.write_str(", all guests protected")?;
-                }
-                policy.planning.fmt(f)?;
-                policy.fencing.fmt(f)?;
-                if let Some(location) = &policy.location {
-                    write!(f, ", location {location}")?;
-                }
-                Ok(())
+                write!(f, "segment {} changed: {}", segment.id, describe_segment(segment, |time| time.to_string()))
             }
             Self::Location(LocationPolicy { id, enabled, failure_threshold, evacuation_enabled }) => {
                 let ha = switch(*enabled);
@@ -96,20 +51,85 @@ impl fmt::Display for PolicyEvent {
     }
 }
 
+fn switch(is_on: bool) -> &'static str {
+    if is_on { "on" } else { "off" }
+}
+
+/// Lists a segment's main settings, and those of the others that are set. `time` writes a duration.
+pub(super) fn describe_segment(segment: &Segment, time: fn(Millis) -> String) -> String {
+    let policy = &segment.policy;
+    let mut parts = vec![
+        format!("HA {}", switch(policy.enabled)),
+        format!("{} checks of {}", segment.failure_threshold, time(segment.check_interval)),
+        format!("evacuation {}", switch(segment.evacuation_enabled)),
+        format!("minimum healthy {} %", segment.minimum_healthy_percent),
+        format!("power-on {}", switch(policy.power_on)),
+        format!("stop grace {}", time(policy.stop_grace)),
+    ];
+    if !policy.storage_heartbeat.is_unset() {
+        parts.push(format!("storage heartbeats in {}", *policy.storage_heartbeat));
+    }
+    if !policy.announce.is_on {
+        parts.push("announcements off".into());
+    }
+    if *policy.recover_after_shutdown {
+        parts.push("recovery after a shutdown on".into());
+    }
+    if policy.guest_checks.interval != Millis::ZERO {
+        parts.push(format!("guest checks every {}", time(policy.guest_checks.interval)));
+    }
+    if policy.guest_checks.threshold != 0 {
+        parts.push(format!("a guest hangs after {} checks", policy.guest_checks.threshold));
+    }
+    if policy.evacuations.at_once != 0 {
+        parts.push(format!("{} evacuations at once", policy.evacuations.at_once));
+    }
+    if policy.evacuations.timeout != Millis::ZERO {
+        parts.push(format!("an evacuation may take {}", time(policy.evacuations.timeout)));
+    }
+    if !policy.reactions.is_unset() {
+        parts.push(format!("recovery from {} after {}", policy.reactions.failures, time(policy.reactions.wait)));
+    }
+    if *policy.protect_all {
+        parts.push("all guests protected".into());
+    }
+    let location = policy.location.as_ref().map(|location| format!(", location {location}")).unwrap_or_default();
+    format!("{}{}{}{location}", parts.join(", "), *policy.planning, describe_fencing(&policy.fencing, time))
+}
+
+/// Lists what is switched on, each after a comma.
+fn describe_fencing(options: &FencingOptions, time: fn(Millis) -> String) -> String {
+    let mut parts = Vec::new();
+    if let Some(access) = &options.ceph.0 {
+        parts.push(format!(", Ceph fencing in {access}"));
+    }
+    if let Some(directory) = &options.watchdog.0 {
+        parts.push(format!(", self-fencing with mailboxes in {directory} and a lease of {}", time(options.lease)));
+    }
+    if options.bmc_heartbeat {
+        parts.push(", BMC timer on".into());
+    }
+    parts.concat()
+}
+
 impl fmt::Display for SegmentSwitches {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut names = Vec::from_iter(self.on.iter().map(ToString::to_string));
-        if let Some(key) = &self.failure_domain.0 {
-            names.push(format!("the failure domain {key}"));
-        }
-        if let Some(time) = self.migrate_at_reboot.into_set() {
-            names.push(format!("migrations for up to {time} before a reboot"));
-        }
-        if names.is_empty() {
-            return write!(f, "segment {} has no recovery switch on", self.segment);
-        }
-        write!(f, "segment {} recovers with {}", self.segment, names.join(", "))
+        f.write_str(&describe_switches(self, |time| time.to_string()))
     }
+}
+
+pub(super) fn describe_switches(switches: &SegmentSwitches, time: fn(Millis) -> String) -> String {
+    let mut names = Vec::from_iter(switches.on.iter().map(ToString::to_string));
+    if let Some(key) = &switches.failure_domain.0 {
+        names.push(format!("the failure domain {key}"));
+    }
+    if let Some(limit) = switches.migrate_at_reboot.into_set() {
+        names.push(format!("migrations for up to {} before a reboot", time(limit)));
+    }
+    if names.is_empty() {
+        return format!("segment {} has no recovery switch on", switches.segment);
+    }
+    format!("segment {} recovers with {}", switches.segment, names.join(", "))
 }
 
 impl Placement {
@@ -174,13 +194,7 @@ impl fmt::Display for Rules {
 /// What is switched on, each after a comma.
 impl fmt::Display for FencingOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(access) = &self.ceph.0 {
-            write!(f, ", Ceph fencing in {access}")?;
-        }
-        if let Some(directory) = &self.watchdog.0 {
-            write!(f, ", self-fencing with mailboxes in {directory} and a lease of {}", self.lease)?;
-        }
-        if self.bmc_heartbeat { f.write_str(", BMC timer on") } else { Ok(()) }
+        f.write_str(&describe_fencing(self, |time| time.to_string()))
     }
 }
 
