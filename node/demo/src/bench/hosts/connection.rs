@@ -57,17 +57,14 @@ impl AckLatencies {
 }
 
 impl Connection {
-    /// Reconnects as a real agent does, until the host is silenced. Only the first connection waits for one of the
-    /// `first_dials`, because the agents of a site are not all installed in the same second.
-    pub(super) async fn run(mut self, first_dials: Arc<Semaphore>) {
+    /// Reconnects as a real agent does, until the host is silenced. Each attempt waits for one of the `dials`.
+    pub(super) async fn run(mut self, dials: Arc<Semaphore>) {
         let mut backoff = ReconnectBackoff::default();
-        let mut has_connected = false;
         while self.host.is_active() {
-            let permit = if has_connected { None } else { first_dials.acquire().await.ok() };
+            let permit = dials.acquire().await;
             let began = Instant::now();
             let stream = Box::pin(connect_agent(&self.host.identity, &self.controller, CONNECT_TIMEOUT)).await;
             drop(permit);
-            has_connected |= stream.is_ok();
             let mut unanswered = VecDeque::new();
             let Err(error) = match stream {
                 Ok(stream) => self.serve(stream, &mut unanswered).await,

@@ -37,8 +37,9 @@ pub(super) const HOSTS_MAX: usize = 3500;
 /// Each host has its connections and its health endpoint.
 pub(super) const SOCKETS_PER_HOST: usize = CONNECTIONS + 1;
 
-/// First connections that are opened at once to one controller: a TLS handshake costs more than a hundred heartbeats.
-const DIALS_MAX: usize = 16;
+/// Connections that are opened at once to one controller. Real agents have a processor each. These share one, and if
+/// thousands took turns at their handshakes, each would run into its timeout before its next turn.
+const DIALS_MAX: usize = 64;
 
 /// A host that has joined. Its key opens nothing but the controllers of this measurement.
 #[derive(Serialize, Deserialize)]
