@@ -1,7 +1,7 @@
 ---
 namespace: quorumfence
 name: ha
-version: 0.4.0
+version: 0.5.0
 readme: README.rst
 authors:
   - Quorumfence maintainers
