@@ -48,7 +48,7 @@ struct SettingsArgs {
     /// How many hosts may be in the middle of a fence at once. Further ones wait.
     #[arg(long, value_name = "COUNT")]
     fences_in_flight_max: Option<u32>,
-    /// The storm limit: how many fences are allowed within --storm-window, 1 to 1000. Once it trips, no host is powered off
+    /// The storm limit: how many power-offs are allowed within --storm-window, 1 to 1000. Once it trips, no host is powered off
     /// automatically until 'quorumfence arm' resets it.
     #[arg(long, value_name = "COUNT")]
     storm_fences_max: Option<u32>,
