@@ -191,7 +191,7 @@ impl Version {
     pub(crate) const DECIDES_TOGETHER: Self = Self(7);
     /// From this one on a new leader abandons a watchdog's drill, and a reset that seems early blames no other cause.
     pub(crate) const DOUBTS_DRILL_TIMES: Self = Self(7);
-    /// A guest is not registered from the start guard's announcement of its arrival.
+    /// A guest is not registered while it is in the middle of a migration.
     pub(crate) const AWAITS_ARRIVALS: Self = Self(7);
 }
 

@@ -112,8 +112,7 @@ fn list_as_arriving(rows: &mut Vec<InstanceReport>, id: InstanceId, name: &str) 
     match rows.binary_search_by_key(&id, |row| row.id) {
         Ok(index) if rows[index].state.is_here() => return false,
         Ok(index) => rows[index].state = InstanceState::Moving,
-        // This is how a guest is listed whose definition could not be read. The controller fills in its record,
-        // and registers no guest from such a row.
+        // This is how a guest is listed whose definition could not be read. The controller fills in its record.
         Err(index) => rows.insert(
             index,
             InstanceReport {

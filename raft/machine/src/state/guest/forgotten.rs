@@ -30,10 +30,9 @@ impl State {
             // Somebody has started it on purpose, past the start guard.
             return listing.state == InstanceState::Running;
         }
-        // The start guard announces an arrival by its name alone. A later inventory has the guest's definition.
-        let is_only_announced =
-            listing.state == InstanceState::Moving && !listing.ha_enabled && listing.definition.is_empty();
-        if is_only_announced && self.version() >= Version::AWAITS_ARRIVALS {
+        // A guest that is arriving still runs on its source, whose agent may be silent. If the target owned it already, the
+        // target's death would start a second copy, and a failed migration would pass for a shutdown.
+        if listing.state == InstanceState::Moving && self.version() >= Version::AWAITS_ARRIVALS {
             return false;
         }
         // A guest that migrated away is registered by its new host.

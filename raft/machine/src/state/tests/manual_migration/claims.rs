@@ -331,3 +331,26 @@ fn an_announced_arrival_registers_no_guest_and_still_counts_once_its_source_has_
     assert_eq!(owner(&rig, 5).0, host(2));
     assert_eq!(Vec::from_iter(may_run_on(&rig.state, instance(5)).map(|host| host.id.clone())), [host(3)]);
 }
+
+#[test]
+fn a_guest_that_arrives_from_a_silent_source_is_registered_only_once_it_runs() {
+    let arriving = || {
+        let mut rig = Rig::green().upgraded();
+        let mut coming = Rig::list(3, &[3, 5]);
+        coming.instances[1].state = InstanceState::Moving;
+        report(&mut rig, 3, coming);
+        rig
+    };
+
+    let mut target_dies = arriving();
+    target_dies.fence(3);
+    assert!(target_dies.state.instance(&instance(5)).is_none(), "it still runs on its source");
+
+    let mut aborted = arriving();
+    aborted.report(3, 3, &[3]);
+    assert!(aborted.state.instance(&instance(5)).is_none(), "nobody has shut it down");
+
+    let mut finished = arriving();
+    finished.report(3, 3, &[3, 5]);
+    assert_eq!(owner(&finished, 5), (host(3), InstanceState::Running));
+}
