@@ -23,7 +23,7 @@ use crate::id::{HostId, InstanceId};
 use crate::openstack::evacuation::Stay;
 use crate::outcome::InstanceState;
 use crate::outcome::{Doubt, Outcome};
-use crate::state::{Host, HostState, Instance, Presence, RecoveryStage, State};
+use crate::state::{Host, HostState, Instance, Presence, RecoveryStage, State, may_run_on};
 use crate::time::Millis;
 
 /// A start that takes longer needs a person. The longest ordinary wait is 90 s, for a dead host's lock on NFS.
@@ -307,7 +307,9 @@ impl<'a> Builder<'a> {
             Some(finding) if self.state.outage_of(id).is_some_and(|outage| outage.attempts.failing_since.is_some()) => {
                 (finding.clone(), Party::Cluster)
             }
-            Some(finding) if guest.is_some_and(|guest| self.state.waits_for_lock(guest)) => {
+            Some(finding)
+                if guest.is_some_and(|guest| self.state.waits_for_lock(guest) || waits_for_copy(self.state, guest)) =>
+            {
                 (finding.clone(), Party::Cluster)
             }
             None if guest.is_none() && waits_for_nova(self.state, host) => {
@@ -328,6 +330,11 @@ impl<'a> Builder<'a> {
             }
         }
     }
+}
+
+/// Returns whether the recovery of a guest waits for a host that may still run it.
+fn waits_for_copy(state: &State, guest: &Instance) -> bool {
+    guest.recovery.is_some() && guest.assignment().is_none() && may_run_on(state, guest.id).next().is_some()
 }
 
 /// Returns whether a server is not evacuated because the compute service of its fenced host still reports to Nova.

@@ -165,6 +165,9 @@ impl State {
                 if self.holding_rule(guest).is_some() {
                     return self.why_held(guest);
                 }
+                if let Some(host) = recovery::may_run_on(self, guest.id).next() {
+                    return Some(format!("it may be running on {}, which has to report or be fenced first", host.id));
+                }
                 Some("it is waiting for a target".into())
             }
         }
