@@ -15,6 +15,7 @@ pub mod environment;
 mod fallbacks;
 mod faulty_checks;
 mod forecast;
+mod guarded_moves;
 mod guilt;
 mod hosts;
 mod inflict;
@@ -135,6 +136,7 @@ pub struct Sim {
     /// Hosts whose BMC has refused its password, or has answered for another machine.
     locked_out: BTreeSet<HostId>,
     moves: operator_actions::Moves,
+    guarded_moves: guarded_moves::GuardedMoves,
     /// Whose the instances are, where they are not libvirt's.
     nova: Option<Nova>,
     asides: Asides,
@@ -214,6 +216,7 @@ impl Sim {
             regrouped: BTreeSet::new(),
             locked_out: BTreeSet::new(),
             moves: operator_actions::Moves::new(),
+            guarded_moves: guarded_moves::GuardedMoves::new(),
             nova: None,
             alarms: None,
             version: Version::NEWEST,

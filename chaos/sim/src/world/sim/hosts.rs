@@ -16,9 +16,9 @@ use quorumfence_machine::{
 use quorumfence_node_core::agent;
 use quorumfence_node_core::message::Controllers;
 use quorumfence_raft::Peer;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
-use super::agent_process::{StopSignal, run_agent};
+use super::agent_process::{ArrivalNotice, NOTICES_MAX, StopSignal, run_agent};
 use super::controllers::address;
 use super::environment::{SimClock, SimEnvironment};
 use super::network::{STORAGE, SimLink, host_address};
@@ -57,6 +57,8 @@ pub(super) struct HostNode {
     pings: Vec<String>,
     /// Asks the agent to announce a stop and to end.
     pub(super) stop: Option<oneshot::Sender<StopSignal>>,
+    /// The way from its start guard to the agent.
+    pub(super) arrivals: Option<mpsc::Sender<ArrivalNotice>>,
 }
 
 impl HostNode {
@@ -69,6 +71,7 @@ impl HostNode {
             refused: Arc::default(),
             pings: Vec::new(),
             stop: None,
+            arrivals: None,
             ..*original
         }
     }
@@ -167,8 +170,19 @@ impl Sim {
         let node = Node::new(0);
         node.kill();
         let (known, refused) = (Arc::default(), Arc::default());
-        let host_node =
-            HostNode { number, node, boot: None, starts: 0, boots: 0, known, refused, memory_mib, pings, stop: None };
+        let host_node = HostNode {
+            number,
+            node,
+            boot: None,
+            starts: 0,
+            boots: 0,
+            known,
+            refused,
+            memory_mib,
+            pings,
+            stop: None,
+            arrivals: None,
+        };
         self.hosts.insert(host.clone(), host_node);
         self.start_agent(&host, boot, Duration::ZERO);
         Ok(())
@@ -188,6 +202,7 @@ impl Sim {
         self.tend_members();
         self.save_known_machines();
         self.tend_moves();
+        self.tend_guarded_moves();
         self.tend_servers();
         self.tend_lifecycle();
         self.tend_feeders();
@@ -343,13 +358,15 @@ impl Sim {
         host_node.node = Arc::clone(&node);
         let (stop, stopped) = oneshot::channel();
         host_node.stop = Some(stop);
+        let (arrivals, notices) = mpsc::channel(NOTICES_MAX);
+        host_node.arrivals = Some(arrivals);
         let address = host_address(host_node.number);
         let link = SimLink { network: Arc::clone(&self.network), host: host.clone(), name: host.clone(), address };
         let setup = self.agent_setup(&self.hosts[host], link, boot);
         let (starting, record) = (Arc::clone(&node), self.record.clone());
         node.spawn(async move {
             tokio::time::sleep(after).await;
-            starting.spawn(run_agent(setup, stopped, record));
+            starting.spawn(run_agent(setup, stopped, notices, record));
         });
     }
 }

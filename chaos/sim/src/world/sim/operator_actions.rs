@@ -45,6 +45,7 @@ impl Sim {
                 }
                 self.laboratory().end_instance(domain.instance);
             }
+            OperatorAction::Migrate(to) if self.guard_holds_moves_of(&domain) => self.begin_guarded_move(&domain, to),
             OperatorAction::Start(_) | OperatorAction::Migrate(_) => {
                 act_as_operator(self.laboratory(), &domain, operator_action)
             }
