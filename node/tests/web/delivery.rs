@@ -94,7 +94,8 @@ fn a_mail_that_a_content_filter_refuses_holds_no_later_one_back() {
     site.must("disarm --reason lottery");
     site.must("arm --reason repaired");
 
-    site.lab.eventually(&words("notify list"), |ran| ran.out.contains("1 refused for ops@example.org: it answered 554"));
+    site.lab
+        .eventually(&words("notify list"), |ran| ran.out.contains("1 refused for ops@example.org: it answered 554"));
     let [mail] = &mails(&site)[..] else { panic!("{:?}", mails(&site)) };
     assert!(mail.contains("repaired"), "{mail}");
 }

@@ -1,7 +1,7 @@
 //! A guest that arrives by live migration keeps its disks and its TPM, whatever definition its new host has.
 
 use super::crash::{is_restarted, kill};
-use crate::site::{Site, TPM, disk, guest, has, until};
+use crate::site::{PROGRAM, Site, TPM, disk, guest, has, until};
 
 /// Cuts a host's agent off from the controllers. The host still answers pings, so it is not fenced.
 const CUT_OFF: &str =
@@ -112,4 +112,28 @@ fn a_guest_is_not_started_again_if_its_source_dies_and_its_target_was_cut_off_as
     site.runs_on("web", &[2]);
     has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
     assert_eq!(site.sh(3, "virsh list --all --name").trim(), "");
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_new_guest_of_a_cut_off_source_is_not_started_again_if_its_target_dies_during_the_migration() {
+    let site = Site::armed();
+    site.sh(1, CUT_OFF);
+    site.define(1, &guest("web", ""));
+    site.sh(1, &format!("{PROGRAM} agent guard allow web; virsh start web"));
+
+    // The guest's memory does not get through, so the target's QEMU keeps waiting for it.
+    site.sh(1, "/usr/sbin/nft add rule inet cut out tcp dport 49152-49215 drop");
+    let (uri, address) = (site.host(2).libvirt_uri(), site.host(2).address());
+    site.sh(1, &format!("virsh migrate --live web '{uri}' tcp://{address} >/dev/null 2>&1 &"));
+    until(|| site.sh(2, "virsh domstate web --reason || true"), |state| state.contains("paused (migrating)"));
+    // The inventory that brings this guest into the log also lists the arriving one.
+    site.start(2, "other", &guest("other", ""));
+
+    site.kill(2);
+    site.runs_on("other", &[3]);
+    assert!(!site.run("instance list").contains("web"));
+    assert_eq!(site.sh(3, "virsh list --all --name").trim(), "other");
+    site.sh(1, "virsh domjobabort web || true; nft delete table inet cut");
+    site.runs_on("web", &[1]);
 }
