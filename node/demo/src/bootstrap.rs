@@ -38,9 +38,10 @@ pub(super) async fn bootstrap<S: Testbed>(
     let mut create = vec!["segment", "create", SEGMENT, "--failure-threshold", "3", "--check-interval", interval];
     create.extend(shared.iter().flat_map(|path| ["--shared-storage", path]));
     shell.run(&create).await?;
-    // The fast wait defeats the storm limit of a fleet this large, but a lesson fails only one host.
-    if profile == Profile::Fast && testbed.hosts().len() > profile.settings().storm_fences_max as usize {
-        shell.run(&["finding", "accept", "hasty_segment", SEGMENT, "--reason", "demo"]).await?;
+    // The fast wait is too short for a storm limit below the number of hosts, and `arm` would refuse that.
+    let hosts = testbed.hosts().len();
+    if profile == Profile::Fast && hosts > profile.settings().storm_fences_max as usize {
+        shell.run(&["settings", "set", "--storm-fences-max", &hosts.to_string()]).await?;
     }
     join_hosts(testbed, shell, console).await?;
     testbed.start_hosts(shell).await?;
