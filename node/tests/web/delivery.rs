@@ -73,7 +73,8 @@ fn a_chat_that_refuses_everything_gets_every_message_once_it_is_repaired() {
 
 #[test]
 fn a_refused_message_takes_no_other_of_its_digest_with_it() {
-    let (site, chat) = (site(), Receiver::start());
+    let site = site();
+    let chat = Receiver::start();
     site.must(&format!("notify set chat --protocol slack --url {} --topic cluster.armed,cluster.disarmed", chat.url));
     chat.answers(|_| (503, ""));
     switch(&site, 0..2, 0);

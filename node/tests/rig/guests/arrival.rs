@@ -124,7 +124,8 @@ fn a_new_guest_of_a_cut_off_source_is_not_started_again_if_its_target_dies_durin
 
     // The guest's memory does not get through, so the target's QEMU keeps waiting for it.
     site.sh(1, "/usr/sbin/nft add rule inet cut out tcp dport 49152-49215 drop");
-    let (uri, address) = (site.host(2).libvirt_uri(), site.host(2).address());
+    let uri = site.host(2).libvirt_uri();
+    let address = site.host(2).address();
     site.sh(1, &format!("virsh migrate --live web '{uri}' tcp://{address} >/dev/null 2>&1 &"));
     until(|| site.sh(2, "virsh domstate web --reason || true"), |state| state.contains("paused (migrating)"));
     // The inventory that brings this guest into the log also lists the arriving one.
