@@ -1,6 +1,6 @@
 //! Checks of settings that are valid, and yet make a wait shorter than the thing that it waits for.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use crate::health::protection::Code;
 use crate::health::{Finding, Findings, Inputs, Operation as Op, Subject};
@@ -18,14 +18,15 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
         let remedies = [Op::ExportSettings.plain(), Op::ApplySettings.with("FILE")];
         findings.push(finding.advise("{} prints a file to edit, and {} applies it.", remedies));
     }
-    let mut sizes = BTreeMap::new();
+    let (mut used, mut hosts) = (BTreeSet::new(), 0);
     for segment in state.hosts().filter_map(Host::segment) {
-        *sizes.entry(segment).or_default() += 1;
+        used.insert(segment);
+        hosts += 1;
     }
-    for segment in state.segments() {
-        if let Some(hosts) = sizes.get(&segment.id) {
-            check_segment(&settings, segment, *hosts, findings);
-        }
+    // The storm limit counts the hosts of all segments together.
+    let may_storm = hosts > settings.storm_fences_max;
+    for segment in state.segments().filter(|segment| used.contains(&segment.id)) {
+        check_segment(&settings, segment, may_storm, findings);
     }
 }
 
@@ -48,14 +49,14 @@ fn of_cluster(settings: &Settings, lease: Millis) -> Vec<Finding> {
     found
 }
 
-fn check_segment(settings: &Settings, segment: &Segment, hosts: u32, findings: &mut Findings) {
+fn check_segment(settings: &Settings, segment: &Segment, may_storm: bool, findings: &mut Findings) {
     let id = &segment.id;
     let asked_for = segment.check_interval.times(u64::from(segment.failure_threshold));
     let silence = segment.silence_limit(settings);
     let hint = |text: String| Finding::hint(Code::HastySegment, segment, text);
     let wait_longer = [Op::SetSegment.with("--failure-threshold 3 --check-interval 30s")];
     // A host that writes storage heartbeats is not powered off, however short its wait is.
-    if silence < AT_ONCE && hosts > settings.storm_fences_max && segment.policy.storage_heartbeat.is_unset() {
+    if silence < AT_ONCE && may_storm && segment.policy.storage_heartbeat.is_unset() {
         let text =
             format!("segment {id} waits only {silence} for a silent host, which is too short for the storm limit");
         let finding = Finding::new(Code::HastySegment, segment, text)

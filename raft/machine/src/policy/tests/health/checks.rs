@@ -259,6 +259,16 @@ fn a_wait_that_defeats_the_storm_limit_stops_the_first_arming_and_needs_a_person
 }
 
 #[test]
+fn the_hosts_of_other_segments_count_against_the_storm_limit_too() {
+    let mut site = Site::new();
+    site.edit_cluster(|cluster| cluster.settings.storm_fences_max = 2);
+    let hasty = Segment { id: "edge".parse().unwrap(), check_interval: Millis(1000), ..Segment::default() };
+    site.edit_host(3, |row| row.enrolment.as_mut().unwrap().segment = hasty.id.clone());
+    site.put([Record::Segment(hasty)]);
+    assert!(site.found(Code::HastySegment).iter().any(|found| found.needs_person() && found.blocks_arming));
+}
+
+#[test]
 fn a_wait_that_is_shorter_than_what_it_waits_for_is_found() {
     let found = |settings, interval, percent| {
         let mut site = Site::new();
