@@ -7,8 +7,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::added::Added;
-use crate::command::AgentReport;
+use crate::command::{AgentReport, InstanceReport};
 use crate::guest::GuestDetails;
+use crate::outcome::InstanceState;
 use crate::state::State;
 use crate::version::Version;
 
@@ -57,7 +58,18 @@ impl State {
         {
             Arc::make_mut(host).watchdog.clear();
         }
+        // An older version would register the guest on the target of its migration. The log never has the arrival, so the
+        // start guard refuses it.
+        let is_early = |listed: &InstanceReport| self.is_announced_before_registration(listed);
+        if self.version() < Version::AWAITS_ARRIVALS && report.instances.iter().any(is_early) {
+            report.to_mut().instances.retain(|listed| !is_early(listed));
+        }
         report
+    }
+
+    /// Returns whether a row may be the start guard's announcement of a guest that is not registered. That has no tag.
+    fn is_announced_before_registration(&self, listed: &InstanceReport) -> bool {
+        listed.state == InstanceState::Moving && !listed.ha_enabled && self.instance(&listed.id).is_none()
     }
 }
 

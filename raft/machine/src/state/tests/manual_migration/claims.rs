@@ -317,6 +317,20 @@ fn stop_reported_by_a_lost_owner_does_not_drop_a_claim() {
 }
 
 #[test]
+fn before_version_7_only_the_arrival_of_a_registered_guest_is_recorded() {
+    let mut rig = Rig::green();
+    let mut announced = Rig::list(3, &[2, 3, 5]);
+    for row in announced.instances.iter_mut().filter(|row| row.id != instance(3)) {
+        (row.state, row.ha_enabled, row.definition) = (InstanceState::Moving, false, "".into());
+    }
+    let stored = rig.state.storable(&announced).into_owned();
+    report(&mut rig, 3, stored);
+    assert!(rig.state.instance(&instance(5)).is_none());
+    let is_expected = |guest| rig.state.expects_arrival(&host(3), boot(3), instance(guest), Millis::ZERO);
+    assert_eq!([2, 5].map(is_expected), [true, false]);
+}
+
+#[test]
 fn an_announced_arrival_registers_no_guest_and_still_counts_once_its_source_has_registered_it() {
     let mut rig = Rig::green().upgraded();
     let mut announced = Rig::list(3, &[3, 5]);
