@@ -268,9 +268,21 @@ fn note_event(state: &mut State, event: &Event, now: WallMillis) {
     let of_host = event.subject().and_then(|(host, _)| state.incident_of_host(host));
     let of_guest = event.guest().and_then(|id| state.incident_of_guest(id));
     for mut incident in Vec::from_iter([of_host, of_guest].into_iter().flatten().cloned()) {
+        let cause = incident.cause;
         incident.note(event, now);
+        if incident.cause == IncidentCause::PowerLoss && follows_a_power_off(state, event) {
+            incident.cause = cause;
+        }
         store_if_changed(state, incident);
     }
+}
+
+/// Returns whether an event is the proof of a fence in which an earlier attempt may have powered the host off. The last
+/// attempt then finds it off, as after a loss of power.
+fn follows_a_power_off(state: &State, event: &Event) -> bool {
+    let Event::HostFenced { token, .. } = event else { return false };
+    let Some((_, earlier)) = state.fence(token).and_then(|fence| fence.permits.split_last()) else { return false };
+    state.keeps_desired_states() && earlier.iter().any(|permit| permit.at > token.0 && !*permit.read_only)
 }
 
 fn refresh(state: &mut State, number: u64, now: WallMillis, reporter: Option<&HostId>) {

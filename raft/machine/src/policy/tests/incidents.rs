@@ -3,12 +3,12 @@
 use super::fleet::{FIRST, Fleet, machine, vm};
 use crate::added::Added;
 use crate::agent::StartVerdict;
-use crate::command::{Change, Evidence, Uncertainty, Verdict, Vote};
+use crate::command::{Change, Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::guest::{GuestAction, GuestDetails};
 use crate::id::ControllerId;
 use crate::incident::{GuestOutcome, INCIDENTS_MAX, Incident, IncidentCause};
 use crate::lifecycle::HostStep;
-use crate::outcome::{InstanceState, Power};
+use crate::outcome::{Doubt, InstanceState, Outcome, Power};
 use crate::state::tests_rig::{Rig, boot, host, instance};
 use crate::state::{Instance, Record, State};
 use crate::time::{Millis, WallMillis};
@@ -68,6 +68,25 @@ fn an_incident_counts_from_the_last_heartbeat_and_lasts_while_an_unprotected_gue
     fleet.rig.ok(request(GuestAction::Shutdown));
     assert_eq!(last(&fleet.rig).ended, Some(WallMillis(fleet.rig.clock)));
     assert_eq!((fleet.row(MAIL).state, fleet.rig.state.incidents().len()), (InstanceState::Stopped, 1));
+}
+
+#[test]
+fn a_host_that_is_found_off_has_lost_power_unless_an_earlier_attempt_may_have_powered_it_off() {
+    let found_off = Outcome::Observed(OffSeen { reads: 2, sessions: 2, ordered: false });
+    for (outcomes, cause) in [
+        (vec![found_off.clone()], IncidentCause::PowerLoss),
+        (vec![Outcome::Unknown(Doubt::Timeout), found_off], IncidentCause::Silence),
+    ] {
+        let mut rig = fleet(|_| {}).rig;
+        let token = rig.decide(1);
+        for outcome in outcomes {
+            rig.clock += 5000;
+            let permit = rig.permit(token);
+            rig.ok(Change::FenceResult { token, permit, outcomes: vec![outcome] });
+        }
+        let incident = last(&rig);
+        assert_eq!((incident.cause, incident.proven.is_some()), (cause, true));
+    }
 }
 
 #[test]
