@@ -69,7 +69,7 @@ pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
 pub use integration::TARGETS_MAX as NOTIFY_TARGETS_MAX;
 pub use placement::broken::BrokenRule;
 pub use placement::eligibility::{Obstacle, obstacle, pinned, storage_obstacle, store_needs};
-pub(crate) use recovery::{awaited_inventories, confirmed_host, may_run_on};
+pub(crate) use recovery::{awaited_host, awaited_inventories, confirmed_host, may_run_on};
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
 pub use silence::{RECONNECT_TIME, VOTE_REFRESH, failure_timeout};
 use table::Table;

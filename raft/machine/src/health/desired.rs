@@ -13,7 +13,7 @@ use crate::policy::reconciler::{NextStep, next_step, servers};
 use crate::state::desired::{GIVE_UP_AFTER, StartHold};
 use crate::state::guest::disks::name_on_host;
 use crate::state::guest::migration::offline::offline_obstacle;
-use crate::state::{Cluster, Host, Instance, RecoveryStage, State, may_run_on};
+use crate::state::{Cluster, Host, Instance, RecoveryStage, State, awaited_host};
 use crate::time::{ClusterTime, Millis, WallMillis, span};
 
 /// A guest's operating system has shut down within this time, or has ignored the request.
@@ -160,8 +160,8 @@ impl State {
                 format!("it went down with {host} before the cluster was first armed for that host")
             }
             OutageCause::NotRestarted => format!(
-                "it crashed or failed to start on {host}; the cluster restarts no guest that fails while it is disarmed, or \
-                 while the host is in maintenance"
+                "it crashed or failed to start on {host}; the cluster restarts no guest that failed before it was protected, \
+                 while the cluster was disarmed, or while the host was in maintenance"
             ),
             OutageCause::SavedOnLostHost => format!("somebody had saved it when {host} failed or rebooted"),
             OutageCause::MigratedAway => format!("it left {host} by live migration, and no host reports it"),
@@ -256,9 +256,7 @@ fn describe_intent(intent: Intent) -> &'static str {
 
 fn describe_recovery(state: &State, guest: &Instance, clock: ClusterTime) -> (String, Option<ClusterTime>) {
     let Some(recovery) = &guest.recovery else { return (String::new(), None) };
-    if guest.assignment().is_none()
-        && let Some(Host { id, .. }) = may_run_on(state, guest.id).next()
-    {
+    if let Some(Host { id, .. }) = awaited_host(state, guest) {
         return (format!("it may be running on {id}, so it waits until that host reports or is fenced"), None);
     }
     let pause_ends = Some(recovery.not_before).filter(|end| *end > clock);

@@ -23,7 +23,7 @@ use crate::id::{HostId, InstanceId};
 use crate::openstack::evacuation::Stay;
 use crate::outcome::InstanceState;
 use crate::outcome::{Doubt, Outcome};
-use crate::state::{Host, HostState, Instance, Presence, RecoveryStage, State, may_run_on};
+use crate::state::{Host, HostState, Instance, Presence, RecoveryStage, State, awaited_host};
 use crate::time::Millis;
 
 /// A start that takes longer needs a person. The longest ordinary wait is 90 s, for a dead host's lock on NFS.
@@ -308,7 +308,9 @@ impl<'a> Builder<'a> {
                 (finding.clone(), Party::Cluster)
             }
             Some(finding)
-                if guest.is_some_and(|guest| self.state.waits_for_lock(guest) || waits_for_copy(self.state, guest)) =>
+                if guest.is_some_and(|guest| {
+                    self.state.waits_for_lock(guest) || awaited_host(self.state, guest).is_some()
+                }) =>
             {
                 (finding.clone(), Party::Cluster)
             }
@@ -330,11 +332,6 @@ impl<'a> Builder<'a> {
             }
         }
     }
-}
-
-/// Returns whether the recovery of a guest waits for a host that may still run it.
-fn waits_for_copy(state: &State, guest: &Instance) -> bool {
-    guest.recovery.is_some() && guest.assignment().is_none() && may_run_on(state, guest.id).next().is_some()
 }
 
 /// Returns whether a server is not evacuated because the compute service of its fenced host still reports to Nova.

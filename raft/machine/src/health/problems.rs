@@ -165,7 +165,7 @@ impl State {
                 if self.holding_rule(guest).is_some() {
                     return self.why_held(guest);
                 }
-                if let Some(host) = recovery::may_run_on(self, guest.id).next() {
+                if let Some(host) = recovery::awaited_host(self, guest) {
                     return Some(format!("it may be running on {}, which has to report or be fenced first", host.id));
                 }
                 Some("it is waiting for a target".into())

@@ -30,7 +30,7 @@ pub(crate) use self::claim::resolution::awaited_inventories;
 pub(super) use self::claim::resolution::{inventories_to_request, resolve_claims_by_report};
 pub(super) use self::claim::{forget_unclaimed_guests, has_open_claim, store_claims};
 use self::locate::may_run_elsewhere;
-pub(crate) use self::locate::{confirmed_host, may_run, may_run_on};
+pub(crate) use self::locate::{awaited_host, confirmed_host, may_run, may_run_on};
 pub(super) use self::locate::{is_boot_over, may_have_stale_inventory, stale_inventory};
 pub(super) use self::orders::work;
 use super::apply::Effect;

@@ -24,6 +24,12 @@ pub(crate) fn may_run_on(state: &State, id: InstanceId) -> impl Iterator<Item = 
     state.hosts_listing(id).filter(move |host| may_run(state, host, id))
 }
 
+/// Returns a host that must report or be fenced before a guest's recovery can choose a target.
+pub(crate) fn awaited_host<'a>(state: &'a State, guest: &Instance) -> Option<&'a Host> {
+    let is_unassigned = guest.recovery.is_some() && guest.assignment().is_none();
+    may_run_on(state, guest.id).next().filter(|_| is_unassigned)
+}
+
 /// Returns whether a guest may still run on any host but `target`.
 pub(super) fn may_run_elsewhere(state: &State, id: InstanceId, target: &HostId) -> bool {
     may_run_on(state, id).any(|host| host.id != *target)

@@ -59,6 +59,19 @@ fn a_start_that_does_not_come_needs_a_person_and_an_unprotected_guest_its_owner(
 }
 
 #[test]
+fn a_recovery_that_waits_for_the_target_of_a_migration_names_that_host() {
+    let mut site = Site::new();
+    site.edit_host(3, |row| {
+        let facts = row.agent.as_mut().unwrap();
+        facts.running.insert(instance(FIRST));
+        facts.moving.insert(instance(FIRST));
+    });
+    site.rig.fence(1);
+    let (party, text) = words(&mut site).1.remove(0);
+    assert!(party == Party::Cluster && text.contains("it may be running on host3"), "{text}");
+}
+
+#[test]
 fn a_disarmed_cluster_says_to_arm_it() {
     let mut site = Site::new();
     site.rig.ok(Change::Disarm { reason: "work".into() });
