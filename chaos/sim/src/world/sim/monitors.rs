@@ -4,18 +4,35 @@ use std::sync::Arc;
 
 use quorumfence_drivers::lab::{GuestMode, SERVICE, ServiceMode};
 use quorumfence_drivers::order::UnitGroup;
-use quorumfence_machine::{HostId, InstanceId, Millis};
+use quorumfence_machine::switches::RecoverySwitch;
+use quorumfence_machine::{Host, HostId, InstanceId, Millis, State};
 use quorumfence_node_core::agent::{GuestChecks, Monitors};
 
 use super::Sim;
 
 impl Sim {
+    fn checks_storage(&self) -> bool {
+        self.means.has_ceph_disks() || self.has_lasting_faults
+    }
+
+    /// Returns whether each host that is up has reported the clients whose locks its segment releases. An agent repeats a
+    /// check that has failed only after half a minute.
+    pub(super) fn are_file_clients_known(&self, state: &State) -> bool {
+        let is_known = |host: &Host| {
+            let clients = state.definitions_on(&host.id).map(|row| &row.report.file_clients);
+            clients.is_some_and(|clients| clients.values().any(Result::is_ok))
+        };
+        let is_asked =
+            |host: &&Host| host.up_boot().is_some() && state.is_switched_on(&host.id, RecoverySwitch::ReleaseFileLocks);
+        !self.checks_storage() || state.hosts().filter(is_asked).all(is_known)
+    }
+
     /// Guests are checked often, so that a hang is found within one run.
     pub(super) fn monitors_of(&self, host: &HostId) -> Monitors {
         let drivers = Arc::new(self.check_faults.around(host, self.laboratory().monitors(host)));
         let state = self.versions.then(|| drivers.clone() as _);
-        let storage = (self.means.has_ceph_disks() || self.has_lasting_faults)
-            .then(|| Arc::new(self.check_faults.around(host, self.laboratory().ceph(host))) as _);
+        let storage =
+            self.checks_storage().then(|| Arc::new(self.check_faults.around(host, self.laboratory().ceph(host))) as _);
         let asks_targets = (self.means.recover_after.is_some() && self.nova.is_none()) || self.has_lasting_faults;
         let starts = asks_targets.then(|| Arc::new(self.laboratory().start_checker(host)) as _);
         let always = Monitors { state, storage, starts, feeder: self.feeder_link(host), ..Monitors::default() };

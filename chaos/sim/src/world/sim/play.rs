@@ -386,6 +386,7 @@ impl Sim {
                     is_settled(state, stays_off)
                         && are_watchdogs_settled(state)
                         && is_ceph_back(state)
+                        && self.are_file_clients_known(state)
                         && self.are_reactions_over(state)
                 })
                 .unwrap_or(false)
