@@ -99,6 +99,7 @@ pub fn health_with_digests(
     agents::check(state, connections, &mut findings);
     hosts::check(state, inputs, connections, &mut findings);
     let assessment = assessment::assess_each_host(state, &inputs.observations, plans, &mut findings);
+    hosts::name_unrecoverable_guests(&assessment, &mut findings);
     let mut guest_problems = state.guest_problems();
     guests::check(state, &guest_problems, &assessment, &mut findings);
     reactions::check(state, inputs, &assessment, &mut findings);

@@ -7,7 +7,7 @@ use super::{
     file_locks, named,
 };
 use crate::command::{Uncertainty, Verdict};
-use crate::health::protection::Code;
+use crate::health::protection::{Assessment, Code, Outlook};
 use crate::id::HostId;
 use crate::lifecycle::{ConditionKind, HostCondition};
 use crate::outcome::Power;
@@ -15,6 +15,7 @@ use crate::reaction::PartialFailure;
 use crate::reason::Reason;
 use crate::state::fence::limits::{LimitCache, reason_to_hold_fence};
 use crate::state::{Host, HostState, Stage, State, failure_timeout};
+use crate::text::one_line;
 use crate::time::{ClusterTime, Millis, span};
 
 /// Failed stores that a finding names. `doctor` has all.
@@ -70,6 +71,25 @@ pub(super) fn check(state: &State, inputs: &Inputs, connections: &ConnectionFact
         for finding in found {
             findings.add(finding.note_unless(!is_planned));
         }
+    }
+}
+
+/// Adds to the advice about each silent host which of its guests a fence would not bring back.
+pub(super) fn name_unrecoverable_guests(assessment: &Assessment, findings: &mut Findings) {
+    let mut unrecoverable = BTreeMap::new();
+    for guest in assessment.guests.values() {
+        // What prevents the fence itself is in the advice already.
+        if let Outlook::Blocked(why) = guest.forecast.overall()
+            && assessment.hosts.get(&guest.host).is_some_and(|host| !matches!(host.overall(), Outlook::Blocked(_)))
+        {
+            unrecoverable.entry(&guest.host).or_insert((why, Vec::new())).1.push(guest.name.clone());
+        }
+    }
+    for finding in findings.listed.iter_mut().filter(|finding| matches!(finding.code, Code::Silent | Code::Off)) {
+        let Subject::Host(host) = &finding.subject else { continue };
+        let Some((why, guests)) = unrecoverable.get(host) else { continue };
+        let sentence = format!("But {} would not be recovered: {}.", named(guests), why.text);
+        *finding = finding.clone().detail(&one_line(&sentence));
     }
 }
 
@@ -214,6 +234,7 @@ fn advise_on_silence(
     }
     let fence = Op::Fence.with("--reason dead");
     let is_disarmed = state.cluster().is_some_and(|cluster| !cluster.armed);
+    let is_unprovable = devices_fail_everywhere(inputs, host) && !has_fallback(state, host);
     if (host.maintenance.is_some() && finding.needs_person()) || has_failed_in_maintenance(state, host) {
         let advice =
             "It is in maintenance, so the guests that were left on it are not recovered. If it is dead, run {}.";
@@ -223,6 +244,10 @@ fn advise_on_silence(
     } else if host.life.cancelled {
         finding
             .advise("An operator cancelled its fence, so its guests are not recovered. If it is dead, run {}.", [fence])
+    } else if is_disarmed && is_unprovable {
+        let advice = "The cluster is disarmed, and the host's BMC or other fencing device fails, so arming alone recovers \
+                      nothing. If you can see that it is off, run {} and then {}.";
+        finding.advise(advice, [Op::Arm.with("--reason outage"), confirm_dead()])
     } else if is_disarmed && cache.has_too_few_healthy(state, host) {
         let advice = "The cluster is disarmed, and too few hosts of its segment are left for it to fence one. Look for a \
                       common cause, such as a switch. If it is dead, run {} and then {}.";
@@ -256,13 +281,13 @@ fn advise_on_silence(
         finding.advise("If you know that it is dead, run {}.", [fence]).preface(&sentence)
     } else if finding.needs_person() {
         finding.advise("{} says why it is not fenced. If it is dead, run {}.", [Op::ExplainHost.plain(), fence])
-    } else if devices_fail_everywhere(inputs, host) && !has_fallback(state, host) {
+    } else if is_unprovable {
         let advice = "Its BMC or other fencing device fails too, so the cluster cannot prove that it is off. If it does not \
                       come back, its guests wait until you have seen that it is off, and run {}.";
         finding.advise(advice, [confirm_dead()])
     } else {
         finding.advise(
-            "It may be fenced if this lasts, and its guests are then recovered. If you are working on it, run {}.",
+            "It may be fenced if this lasts, so that its guests can be recovered. If you are working on it, run {}.",
             [Op::StartMaintenance.with_reason()],
         )
     }
@@ -302,8 +327,8 @@ fn advise_on_fence(state: &State, host: &Host, stage: &Stage, finding: Finding) 
             return finding.advise("It is being fenced.", []);
         }
         return finding.advise(
-            "It is being fenced. Wait: its protected guests start elsewhere once it is proven off, and you are told if that \
-             fails. {} would stop it.",
+            "It is being fenced, so that its protected guests can be recovered. Wait: you are told if that fails. {} would \
+             stop it.",
             [Op::CancelFence.plain()],
         );
     }

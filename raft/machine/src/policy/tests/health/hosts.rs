@@ -1,6 +1,7 @@
 //! Findings about the present state of hosts.
 
 use super::*;
+use crate::command::Change;
 use crate::health::ProbeFailure;
 use crate::segment::Segment;
 use crate::store::{StorageReport, Store, StoreReading};
@@ -97,9 +98,21 @@ fn a_host_without_a_device_is_unfenceable_only_if_it_has_no_fallback_either() {
 #[test]
 fn a_silent_host_whose_bmc_is_silent_too_is_promised_no_recovery() {
     let mut site = unclear(Uncertainty::Waiting);
-    assert!(advice(site.wait(2), Code::Silent).contains("its guests are then recovered"));
+    assert!(advice(site.wait(2), Code::Silent).contains("its guests can be recovered"));
     (1..=3).for_each(|voter| site.break_bmc(voter, 1));
     assert!(advice(&mut site, Code::Silent).contains("cannot prove that it is off"));
+    site.rig.ok(Change::Disarm { reason: "work".into() });
+    let advice = advice(&mut site, Code::Silent);
+    assert!(advice.contains("arming alone recovers nothing") && advice.contains("confirm-dead host1"), "{advice}");
+}
+
+#[test]
+fn a_silent_host_names_the_guests_that_its_fence_would_not_bring_back() {
+    let mut site = unclear(Uncertainty::Waiting);
+    assert!(!advice(site.wait(2), Code::Silent).contains("would not be recovered"));
+    site.edit_segment(|segment| segment.evacuation_enabled = false);
+    let advice = advice(&mut site, Code::Silent);
+    assert!(advice.contains("But vm11 would not be recovered: segment default"), "{advice}");
 }
 
 #[test]
