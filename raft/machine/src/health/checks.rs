@@ -92,7 +92,7 @@ fn check_target(inputs: &Inputs, target: &NotifyTarget, findings: &mut Findings)
     {
         let text = format!("notification target {id} gets nothing: {why}");
         findings.add(Finding::new(Code::NotifyFailing, subject.clone(), text).advise(
-            "Repair it, or correct it with {}. {} tries it now.",
+            "Repair it, or correct it with {}. To try it now, run {}.",
             [Op::SetTarget.with("--protocol PROTOCOL --url URL"), Op::TestTarget.plain()],
         ));
     }

@@ -215,7 +215,7 @@ fn advise_repair(finding: Finding, failed: &CheckedLevel<'_>) -> Finding {
     // A check is about a whole level, so it identifies the device only if the level has just one.
     let device = if failed.level.devices.len() == 1 { format!("{}.1", failed.number + 1) } else { "DEVICE".into() };
     finding.advise(
-        "Repair the device or the route to it, or correct it with {}. {} tests it now.",
+        "Repair the device or the route to it, or correct it with {}. To test it now, run {}.",
         [Op::SetDevice.plain().value(device), Op::TestDevices.plain()],
     )
 }

@@ -220,7 +220,9 @@ fn failing_levels(inputs: &Inputs, host: &Host, are_outlets_reported: bool) -> V
     }
     if !failures.is_empty() {
         let text = format!("a fencing level of host {id} does not work: {}", Vec::from_iter(failures).join("; "));
-        found.push(Finding::hint(Code::LevelFailing, host, text).advise("{} tests it now.", [Op::TestDevices.plain()]));
+        found.push(
+            Finding::hint(Code::LevelFailing, host, text).advise("To test it now, run {}.", [Op::TestDevices.plain()]),
+        );
     }
     found
 }
