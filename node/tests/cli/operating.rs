@@ -266,9 +266,9 @@ fn what_is_not_there_is_not_found() {
 #[test]
 fn a_death_is_confirmed_by_a_person() {
     let lab = Lab::empty();
-    let expected = "error: this needs a person to confirm it, and there is no terminal; nothing was done. Its instances will \
-                    start on other hosts. If host host1 still runs, they run twice and their disks are destroyed. Give --yes \
-                    if a script has made sure of it.\n";
+    let expected = "error: this needs a person to confirm it, and there is no terminal; nothing was done. Its guests will \
+                    start wherever a host can take them. If host host1 still runs, they run twice and their disks are \
+                    destroyed. Give --yes if a script has made sure of it.\n";
     assert_eq!(lab.run(&["host", "confirm-dead", "host1", "--reason", "x"]), failed(2, expected));
 }
 

@@ -138,7 +138,7 @@ impl ConfirmDead {
 
     pub fn consequences(&self) -> String {
         format!(
-            "Its instances will start on other hosts. If host {} still runs, they run twice and their disks are destroyed.",
+            "Its guests will start wherever a host can take them. If host {} still runs, they run twice and their disks are destroyed.",
             self.0
         )
     }

@@ -82,7 +82,7 @@ fn dangerous(action: &str, host: &Host, back: String) -> Result<Form, Failure> {
             .says("No new attempt starts. If the host stays silent, its guests stay down until you fence it or confirm it dead."),
         "confirm-dead" => Form::new(format!("Confirm {name} dead"), back, hosts::confirm_dead)
             .says("This does not power the host off: your word replaces the proof. Check first that it has no power.")
-            .says(format!("Its guests will start on other hosts. If {name} still runs, they run twice and their disks are destroyed.")),
+            .says(format!("Its guests will start wherever a host can take them. If {name} still runs, they run twice and their disks are destroyed.")),
         "release" => Form::new(format!("Release {name}"), back, hosts::release)
             .says("It leaves its segment and is no longer monitored. Its fencing devices are forgotten."),
         _ => return Err(not_found("action")),
