@@ -111,7 +111,9 @@ pub fn path_argument(path: &Path) -> String {
 
 /// Returns lines without the control characters by which users' text could steer a terminal.
 pub fn printable(lines: &str) -> String {
-    Vec::from_iter(lines.split('\n').map(one_line)).join("\n")
+    // These would show the rest of a line backwards.
+    let changes_direction = |letter| matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    Vec::from_iter(lines.split('\n').map(one_line)).join("\n").replace(changes_direction, " ")
 }
 
 /// Writes to standard output. A reader that went away (`| head`) is no failure.
@@ -143,6 +145,11 @@ mod tests {
         let rows = vec![vec!["host1".into(), "up".into()], vec!["h2".into(), "fencing".into()]];
         assert_eq!(table(&["HOST", "STATE"], rows, "no hosts"), "HOST   STATE\nhost1  up\nh2     fencing\n");
         assert_eq!(table(&["HOST"], Vec::new(), "no hosts"), "no hosts\n");
+    }
+
+    #[test]
+    fn no_text_turns_the_rest_of_its_line_around() {
+        assert_eq!(printable("a\u{202e}b\nc"), "a b\nc");
     }
 
     #[test]

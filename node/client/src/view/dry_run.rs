@@ -1,6 +1,7 @@
 //! Dry runs as the command line shows them.
 
 use quorumfence_machine::Event;
+use quorumfence_machine::text::one_line;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -41,11 +42,22 @@ impl DryRunReport {
 
 /// Returns a report for people.
 pub fn text(report: &DryRunReport) -> String {
-    let lines = |lines: &[String]| lines.iter().map(|line| format!("  {line}\n")).collect::<String>();
+    let lines = |lines: &[String]| lines.iter().map(|line| format!("  {}\n", one_line(line))).collect::<String>();
     let DryRunReport { events, next } = report;
     if events.is_empty() {
         return "Nothing was changed, and nothing would be: the cluster is already in that state.\n".into();
     }
     let next = if next.is_empty() { String::new() } else { format!("Then the leader would go on:\n{}", lines(next)) };
     format!("Nothing was changed. It would do this:\n{}{next}", lines(events))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_of_two_lines_stays_on_the_line_of_its_event() {
+        let report = DryRunReport { events: vec!["disarmed: one\ntwo".into()], next: Vec::new() };
+        assert_eq!(text(&report), "Nothing was changed. It would do this:\n  disarmed: one two\n");
+    }
 }
