@@ -77,13 +77,17 @@ mod slow {
         stop_bmc(&mut site, 2);
         site.lab.kill(agent);
         let page = session.until("/", "cannot prove that it is off").text;
-        assert!(page.contains(">2 of 3<") && !page.contains("are then recovered"), "{page}");
+        assert!(page.contains(">2 of 3<") && !page.contains("can be recovered"), "{page}");
 
         // The host is one item, and the failure of its BMC is folded below it.
         let page = session.until("/", "ost host2 cannot be fenced").text;
         let (top, rest) = page.split_once("</details>").unwrap();
         assert!(top.split_once("<details>").unwrap().1.contains("ost host2 cannot be fenced"), "{page}");
         assert!(top.contains("host2 has been silent") && !rest.contains("host2 has been silent"), "{page}");
+
+        let page = session.get("/hosts/host2").text;
+        assert!(page.contains("It is not heard") && page.contains(">unknown<"), "{page}");
+        assert!(!page.contains(">running<") && !page.contains("If it died now"), "{page}");
         assert!(!rest.contains("host2 cannot be fenced"), "{page}");
     }
 

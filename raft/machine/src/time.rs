@@ -87,6 +87,29 @@ pub fn span(Millis(millis): Millis) -> String {
     }
 }
 
+/// Formats a duration as people say it. Tenths of a second matter only in a short one.
+pub fn rounded(time: Millis) -> String {
+    let tenths = time.0.saturating_add(50) / 100;
+    if time < Millis(1000) {
+        format!("{} ms", time.0)
+    } else if tenths < 100 && !tenths.is_multiple_of(10) {
+        format!("{}.{} s", tenths / 10, tenths % 10)
+    } else {
+        span(Millis(time.0.saturating_add(500)))
+    }
+}
+
 fn in_two_units(large: u64, large_unit: &str, small: u64, small_unit: &str) -> String {
     if small == 0 { format!("{large} {large_unit}") } else { format!("{large} {large_unit} {small} {small_unit}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_rounded_as_people_say_them() {
+        let times = [250, 1000, 1460, 1960, 29_997, 90_000, 900_000].map(|millis| rounded(Millis(millis)));
+        assert_eq!(times, ["250 ms", "1 s", "1.5 s", "2 s", "30 s", "90 s", "15 min"]);
+    }
 }

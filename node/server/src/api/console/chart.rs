@@ -1,9 +1,8 @@
 //! Charts of durations, with one bar in each row.
 
 use quorumfence_node_client::duration::written;
-use quorumfence_node_client::view::age;
 
-use super::page::{Bar, Chart};
+use super::page::{Bar, Chart, age};
 use crate::notify::channel::shortened;
 
 /// The drawing's geometry: it is 1000 wide, with labels on the left and durations on the right.
@@ -44,7 +43,7 @@ pub(super) fn draw(spans: &[Span]) -> Chart {
         took: span.took(),
         x: x(span.from),
         y: PLOT_TOP + row * ROW_HEIGHT,
-        width: x(span.to.unwrap_or(end)).saturating_sub(x(span.from)).max(2),
+        width: x(span.to.unwrap_or(last)).saturating_sub(x(span.from)).max(2),
     }));
     let ticks =
         (0..=end / step).map(|count| (x(count * step), if count == 0 { "0".into() } else { written(count * step) }));

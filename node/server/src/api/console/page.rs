@@ -214,6 +214,11 @@ pub(super) fn switch(is_on: bool) -> Cell {
     if is_on { Tone::Ok.cell("on") } else { Tone::Warn.cell("off") }
 }
 
+/// Returns a measured time as people say it, or a dash.
+pub(super) fn age(millis: Option<u64>) -> String {
+    millis.map_or_else(|| "-".into(), |millis| quorumfence_machine::rounded(quorumfence_machine::Millis(millis)))
+}
+
 /// Returns a time in UTC, to the second.
 pub(super) fn time(wall: WallMillis) -> String {
     let written = instant(wall).replace('T', " ");

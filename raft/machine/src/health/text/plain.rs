@@ -12,7 +12,7 @@ use crate::location::PolicyEvent;
 use crate::monitor::{Failure, MonitorEvent};
 use crate::outcome::Outcome;
 use crate::state::Proof;
-use crate::time::{Millis, span};
+use crate::time::rounded;
 
 impl EventRecord {
     /// Returns the event as a sentence for people.
@@ -139,18 +139,6 @@ fn host_change(host: &HostId, what: &HostEvent, guest: &str) -> Option<String> {
     })
 }
 
-/// Writes a duration as people say it. Tenths of a second matter only in a short one.
-fn rounded(time: Millis) -> String {
-    let tenths = time.0.saturating_add(50) / 100;
-    if time < Millis(1000) {
-        format!("{} ms", time.0)
-    } else if tenths < 100 && !tenths.is_multiple_of(10) {
-        format!("{}.{} s", tenths / 10, tenths % 10)
-    } else {
-        span(Millis(time.0.saturating_add(500)))
-    }
-}
-
 fn fenced(host: &HostId, proof: &Proof) -> String {
     match proof {
         Proof::PowerOffVerified { ordered: true, .. } => {
@@ -170,12 +158,7 @@ fn fenced(host: &HostId, proof: &Proof) -> String {
 mod tests {
     use super::*;
     use crate::state::tests_rig::Rig;
-
-    #[test]
-    fn times_are_rounded_as_people_say_them() {
-        let times = [250, 1000, 1460, 1960, 29_997, 90_000, 900_000].map(|millis| rounded(Millis(millis)));
-        assert_eq!(times, ["250 ms", "1 s", "1.5 s", "2 s", "30 s", "90 s", "15 min"]);
-    }
+    use crate::time::Millis;
 
     #[test]
     fn a_changed_segment_is_a_sentence_without_exact_times() {

@@ -1,16 +1,16 @@
 //! Controllers and settings.
 
 use quorumfence_machine::Version;
+use quorumfence_node_client::view::dash;
 use quorumfence_node_client::view::integration::{ApiTokenView, NotifyTargetView};
 use quorumfence_node_client::view::member::MemberView;
-use quorumfence_node_client::view::{age, dash};
 use quorumfence_node_client::{Failure, rpc};
 use quorumfence_proto::pb;
 use tokio::time::timeout;
 
 use super::PageRequest;
 use crate::api::console::forms;
-use crate::api::console::page::{ActionKind, Block, Cell, Page, Tone, text};
+use crate::api::console::page::{ActionKind, Block, Cell, Page, Tone, age, text};
 use crate::api::web::LEADER_TIMEOUT;
 use crate::service::notify_targets;
 

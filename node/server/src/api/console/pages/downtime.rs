@@ -3,12 +3,11 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::age;
 use quorumfence_node_client::view::downtime::{self, DowntimeView, WHAT_COUNTS};
 
 use super::PageRequest;
 use crate::api::console::chart::{self, Span};
-use crate::api::console::page::{ActionKind, Block, Body, Page, text, time};
+use crate::api::console::page::{ActionKind, Block, Body, Page, age, text, time};
 use crate::service::snapshot::Snapshot;
 
 /// Recoveries in the chart.

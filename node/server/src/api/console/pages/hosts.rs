@@ -7,17 +7,19 @@ use quorumfence_machine::{ControllerId, Host, HostState, Reason, RelocationEnd, 
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::operation::drain::plan::Row;
 use quorumfence_node_client::operation::read;
+use quorumfence_node_client::view::dash;
 use quorumfence_node_client::view::device::{self, DeviceView};
 use quorumfence_node_client::view::event_filter::hosts_of;
 use quorumfence_node_client::view::fence::FenceView;
 use quorumfence_node_client::view::host::{HostView, threshold};
 use quorumfence_node_client::view::problem::{named, span};
-use quorumfence_node_client::view::{age, dash};
 use tokio::time::timeout;
 
 use super::instances::Entry;
 use super::{PageRequest, ROWS_MAX, events, findings, instances};
-use crate::api::console::page::{Action, ActionKind, Block, Body, Cell, Note, Page, Tone, link, sentence, text, time};
+use crate::api::console::page::{
+    Action, ActionKind, Block, Body, Cell, Note, Page, Tone, age, link, sentence, text, time,
+};
 use crate::api::web::LEADER_TIMEOUT;
 use crate::service::snapshot::Snapshot;
 use quorumfence_node_client::view::protection::ForecastView;
@@ -94,7 +96,7 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
             guest_names(host, guests),
         ]
     };
-    let columns = ["Host", "State", "Segment", "Last heartbeat", "Fencing", "Memory", "Running guests"];
+    let columns = ["Host", "State", "Segment", "Last heartbeat", "Fencing", "Memory", "Guests"];
     let empty = "No host matches. A new host joins with a token from 'quorumfence token create --role agent'.";
     let hosts = Vec::from_iter(snapshot.state.hosts().filter(is_wanted));
     let filter = vec![
@@ -144,7 +146,7 @@ pub(in crate::api::console) async fn show(request: &PageRequest) -> Result<Page,
 }
 
 /// Returns whether a host that is not fenced misses heartbeats, so that it may be dead.
-fn is_unheard(snapshot: &Snapshot, host: &Host) -> bool {
+pub(super) fn is_unheard(snapshot: &Snapshot, host: &Host) -> bool {
     let mut problems = snapshot.protection.problems_of(&host.id).iter();
     problems.any(|problem| matches!(problem.code, Code::Silent | Code::Off | Code::Rebooting))
 }
@@ -211,6 +213,7 @@ fn actions(request: &PageRequest, host: &Host) -> Vec<Action> {
 fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
     let state = &request.snapshot.state;
     let fence = host.fence().and_then(|token| state.fence(&token));
+    let is_unheard = is_unheard(&request.snapshot, host);
     let first = match (host.state, fence.map(|fence| &fence.stage)) {
         _ if host.enrolment.is_none() => Tone::Idle.cell("It is not enrolled, so it is never fenced."),
         _ if state.fenced_but_alive(host).is_some() => Tone::Bad.cell("It was declared fenced, but is still running."),
@@ -219,18 +222,22 @@ fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
         (_, Some(Stage::Working)) => Tone::Bad.cell("A quorum found it dead, and it is being fenced."),
         (HostState::Lost { .. }, None) => Tone::Bad.cell("A quorum finds it lost, but it is not fenced."),
         (HostState::New, None) => Tone::Idle.cell("It has not been admitted yet, so it is not fenced."),
+        (_, None) if is_unheard => {
+            Tone::Warn.cell("It is not heard, but no majority of the controllers votes it dead.")
+        }
         (_, None) => Tone::Ok.cell("No majority of the controllers votes it dead, so it is not fenced."),
     };
     let mut notes = vec![first.advise("")];
-    // The advice for a fenced host says the same, with the host's name.
-    let reasons = view.reasons.iter().filter(|reason| **reason != Reason::WaitsForNewBoot.to_string());
+    // The advice for a fenced host, or for a fence that needs a person, says the same with the host's name.
+    let needs_person = fence.is_some_and(|fence| fence.stage == Stage::NeedsHuman);
+    let reasons = view.reasons.iter().filter(|reason| !needs_person && **reason != Reason::WaitsForNewBoot.to_string());
     notes.extend(reasons.map(|reason| Tone::Warn.cell(sentence(reason)).advise("")));
     notes.extend(view.problems.iter().map(|problem| {
         if problem.needs_person { Tone::Bad } else { Tone::Idle }
             .cell(problem.sentence(host.id.as_str()))
             .advise(findings::help(&request.snapshot, String::new(), &problem.advice))
     }));
-    if let Some(bounds) = view.bounds.as_ref().filter(|_| host.up_boot().is_some()) {
+    if let Some(bounds) = view.bounds.as_ref().filter(|_| host.up_boot().is_some() && !is_unheard) {
         let (off, silent) = (threshold(bounds.suspect_after_ms), threshold(bounds.lost_after_ms));
         let times = format!("It counts as lost after {off} of silence if it reads off, and after {silent} otherwise.");
         let forecast = request.snapshot.protection.health.assessment.hosts.get(&host.id);

@@ -7,13 +7,12 @@ use axum::response::{IntoResponse, Response};
 use quorumfence_machine::health::present::{Outage, down_line};
 use quorumfence_machine::incident::Incident;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::view::age;
 use quorumfence_node_client::view::incident::{AffectedGuestView, IncidentStage, IncidentView};
 
 use super::{PageRequest, present};
 use crate::api::console::chart::{self, Span};
 use crate::api::console::not_found;
-use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Stat, Tone, link, text, time};
+use crate::api::console::page::{ActionKind, Block, Body, Cell, Page, Stat, Tone, age, link, text, time};
 use crate::service::incidents;
 use crate::service::snapshot::Snapshot;
 
@@ -79,10 +78,13 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
         Some(line) => Tone::Bad.cell(line),
         None => Cell { text: format!("{}: {}", incident.summary, incident.stage.text()), ..stage(incident.stage) },
     };
-    let reached = |label, after| Stat { label, value: text(age(after)), detail: "after it began".into() };
+    let reached = |label, after: Option<u64>| match after {
+        Some(_) => Stat { label, value: text(age(after)), detail: "after it began".into() },
+        None => Stat { label, value: text(if outages.is_empty() { "-" } else { "not yet" }), detail: String::new() },
+    };
     let count = |is_meant: fn(&&AffectedGuestView) -> bool| incident.guests.iter().filter(is_meant).count();
     let stats = vec![
-        Stat { detail: format!("after {}", incident.began), ..reached("Found", Some(incident.lost_after_ms)) },
+        reached("Found", Some(incident.lost_after_ms)),
         reached("Proven off", incident.proven_after_ms),
         reached("Last protected guest running", incident.recovered_after_ms),
         Stat {
@@ -93,7 +95,8 @@ pub(in crate::api::console) fn show(request: &PageRequest) -> Result<Page, Failu
     ];
     let columns = ["Guest", "Protection", "Outcome", "Downtime"];
     let mut spans = timeline(&incident);
-    let chart_footer = shortened_to_fit(spans.len());
+    let began = request.snapshot.state.incident(*number).map(|row| format!("It began at {} UTC. ", time(row.began)));
+    let chart_footer = began.unwrap_or_default() + &shortened_to_fit(spans.len());
     spans.truncate(SHOWN_MAX);
     let events =
         incident.events.iter().take(SHOWN_MAX).map(|event| vec![text(age(Some(event.after_ms))), text(&event.message)]);
@@ -126,7 +129,7 @@ fn guest_row(guest: &AffectedGuestView) -> Vec<Cell> {
     let mut cells = Vec::from_iter(guest.row().into_iter().map(text));
     cells[0].href = Some(format!("/instances/{}", guest.instance));
     cells[2].tone = if guest.is_down() || guest.ran_twice { Tone::Bad } else { Tone::Plain };
-    cells[3].order = Some(guest.downtime_ms);
+    cells[3] = text(age(Some(guest.downtime_ms))).sorted_by(guest.downtime_ms);
     cells
 }
 
@@ -144,7 +147,7 @@ fn timeline(incident: &IncidentView) -> Vec<Span> {
         spans.push(Span {
             class: if guest.host.is_some() { "start" } else { "down" },
             label: format!("{} {}", guest.name, guest.fate()),
-            from: proven.unwrap_or(lost).min(guest.downtime_ms),
+            from: 0,
             to: Some(guest.downtime_ms),
         });
     }

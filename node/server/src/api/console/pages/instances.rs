@@ -9,7 +9,7 @@ use quorumfence_node_client::view::desired::{DesiredStateView, describe_leftover
 use quorumfence_node_client::view::event_filter::instance_of;
 use quorumfence_node_client::view::instance::{InstanceView, RecoveryView};
 
-use super::{PageRequest, ROWS_MAX, events, findings, servers};
+use super::{PageRequest, ROWS_MAX, events, findings, hosts, servers};
 use crate::api::console::page::{Action, ActionKind, Block, Body, Cell, Page, Tone, link, sentence, text};
 use crate::service::desired;
 use crate::service::servers::Server;
@@ -23,6 +23,10 @@ fn condition(snapshot: &Snapshot, row: &Instance) -> Cell {
     }
     let state = snapshot.instance_state(row);
     let tone = match state {
+        // The log has a guest as running until the wait for its silent host is over.
+        "running" if snapshot.state.host(&row.owner).is_some_and(|host| hosts::is_unheard(snapshot, host)) => {
+            return Tone::Warn.cell("unknown");
+        }
         "running" => Tone::Ok,
         "down" | "crashed" | "stalled" => Tone::Bad,
         "stopped" if snapshot.state.desired_state(&row.id).is_some_and(|desired| desired.outage.is_some()) => {

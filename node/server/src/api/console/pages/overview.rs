@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::health::Finding;
 use quorumfence_machine::health::present::Outage;
-use quorumfence_machine::protection::{Code, Outlook};
+use quorumfence_machine::protection::Outlook;
 use quorumfence_machine::{Cluster, Destination, Event, Host, State, health};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::protection::{ProtectionView, TallyView};
 use quorumfence_proto::pb;
 
-use super::{PageRequest, events, findings, fleet, incidents, present, servers};
+use super::{PageRequest, events, findings, fleet, hosts, incidents, present, servers};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Stat, Tone, link, text};
 use crate::notify::channel::shortened;
 use crate::service::protection::first_groups;
@@ -98,8 +97,7 @@ fn hosts_up(snapshot: &Snapshot) -> Stat {
 
 /// The log has a silent host as up until the wait for it is over.
 fn is_up_and_heard(snapshot: &Snapshot, host: &Host) -> bool {
-    let is_absence = |problem: &Finding| matches!(problem.code, Code::Silent | Code::Off | Code::Rebooting);
-    host.up_boot().is_some() && !snapshot.protection.problems_of(&host.id).iter().any(is_absence)
+    host.up_boot().is_some() && !hosts::is_unheard(snapshot, host)
 }
 
 /// Returns whether an event is one of many steps towards another, which says what has happened.
@@ -145,17 +143,22 @@ fn quorum(snapshot: &Snapshot) -> Stat {
     Stat { label: "Quorum", value: value.to("/controllers"), detail }
 }
 
+/// Returns the hosts of an armed cluster that must not fail, because one of their guests would not be recovered.
+pub(super) fn indispensable_hosts(snapshot: &Snapshot) -> impl Iterator<Item = &Host> {
+    let is_armed = snapshot.state.cluster().is_some_and(|cluster| cluster.armed);
+    let guests = snapshot.protection.health.assessment.guests.values();
+    let blocked = guests.filter(move |guest| is_armed && matches!(guest.forecast.overall(), Outlook::Blocked(_)));
+    blocked.filter_map(|guest| snapshot.state.host(&guest.host)).filter(|host| host.up_boot().is_some())
+}
+
 fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
-    let blocked = snapshot.protection.health.assessment.guests.values().find(|guest| {
-        let is_up = snapshot.state.host(&guest.host).is_some_and(|host| host.up_boot().is_some());
-        is_up && cluster.armed && matches!(guest.forecast.overall(), Outlook::Blocked(_))
-    });
+    let blocked = indispensable_hosts(snapshot).next();
     let (value, detail) = match health::losses(&snapshot.state, &snapshot.tolerances)
         .into_iter()
         .min_by_key(|(_, losses)| losses.count)
     {
         _ if snapshot.is_stale => (Tone::Bad.cell(0), "until the quorum is back".into()),
-        _ if let Some(guest) = blocked => (Tone::Warn.cell(0), format!("because of {}", guest.host)),
+        _ if let Some(host) = blocked => (Tone::Warn.cell(0), format!("because of {}", host.id)),
         None if snapshot.state.hosts().any(|host| host.enrolment.is_some()) => {
             (Tone::Idle.cell("-"), "it is being computed".into())
         }
@@ -196,7 +199,8 @@ fn attention(snapshot: &Snapshot, shown: &[pb::ProtectionFinding]) -> Vec<Note> 
         } else {
             Tone::Ok.cell("Nothing needs a person now")
         };
-        notes.insert(0, verdict.advise(""));
+        let rest = if notes.is_empty() { "" } else { "The following are only notes." };
+        notes.insert(0, verdict.advise(rest));
     }
     notes
 }

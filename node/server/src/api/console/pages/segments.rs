@@ -1,15 +1,15 @@
 //! The list of segments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{Reserve, Segment, health};
+use quorumfence_machine::{Host, Reserve, Segment, health};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::duration::written;
 use quorumfence_node_client::view::dash;
 use quorumfence_node_client::view::problem::named;
 use quorumfence_node_client::view::segment::{INHERITABLE, SegmentView};
 
-use super::PageRequest;
+use super::{PageRequest, overview};
 use crate::api::console::page::{ActionKind, Cell, Page, switch, text};
 
 const COLUMNS: [&str; 11] = [
@@ -42,6 +42,7 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
     let state = &*request.snapshot.state;
     let losses = health::losses(state, &request.snapshot.tolerances).into_iter();
     let losses = BTreeMap::from_iter(losses.map(|(segment, losses)| (&segment.id, losses)));
+    let fragile = BTreeSet::from_iter(overview::indispensable_hosts(&request.snapshot).filter_map(Host::segment));
     let row = |segment: &&Segment| {
         let id = &segment.id;
         let view = SegmentView::from((*segment).clone());
@@ -61,7 +62,7 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
             text(view.instances),
             text(members.len()),
             text(dash(Some(reserved).filter(|names| !names.is_empty()))),
-            text(dash(losses.get(id).map(|losses| losses.figure()))),
+            if fragile.contains(id) { text(0) } else { text(dash(losses.get(id).map(|losses| losses.figure()))) },
             Cell::buttons(buttons),
         ]
     };
