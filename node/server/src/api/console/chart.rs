@@ -12,6 +12,9 @@ const PLOT_TOP: u64 = 28;
 const ROW_HEIGHT: u64 = 24;
 const LABEL_CHARS_MAX: usize = 40;
 
+/// Stands for the length of a span that lasts.
+pub(super) const UNFINISHED: &str = "not finished";
+
 /// One bar, in milliseconds.
 pub(super) struct Span {
     pub(super) class: &'static str,
@@ -22,11 +25,8 @@ pub(super) struct Span {
 }
 
 impl Span {
-    pub(super) fn took(&self) -> String {
-        match self.to {
-            Some(to) => age(Some(to.saturating_sub(self.from))),
-            None => "not finished".into(),
-        }
+    pub(super) fn took_ms(&self) -> Option<u64> {
+        self.to.map(|to| to.saturating_sub(self.from))
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) fn draw(spans: &[Span]) -> Chart {
     let bars = Vec::from_iter(spans.iter().zip(0..).map(|(span, row)| Bar {
         class: if span.to.is_none() { "open" } else { span.class },
         label: shortened(&span.label, LABEL_CHARS_MAX),
-        took: span.took(),
+        took: span.took_ms().map_or_else(|| UNFINISHED.into(), |took| age(Some(took))),
         x: x(span.from),
         y: PLOT_TOP + row * ROW_HEIGHT,
         width: x(span.to.unwrap_or(last)).saturating_sub(x(span.from)).max(2),

@@ -72,12 +72,12 @@ pub(in crate::api::console) fn list(request: &PageRequest) -> Result<Page, Failu
             && (segment.is_empty() || host.segment().is_some_and(|id| id.as_str() == segment))
             && (state.is_empty() || (condition(snapshot, host).tone == Tone::Ok) == (state == "up"))
     };
-    let mut running = BTreeMap::<_, Vec<_>>::new();
-    for guest in Entry::unsorted(snapshot).filter(Entry::is_running) {
-        running.entry(guest.host()).or_default().push(guest);
+    let mut by_host = BTreeMap::<_, Vec<_>>::new();
+    for guest in Entry::unsorted(snapshot) {
+        by_host.entry(guest.host()).or_default().push(guest);
     }
     let row = |host: &&Host| {
-        let guests = running.get(&host.id).map_or(&[][..], Vec::as_slice);
+        let guests = by_host.get(&host.id).map_or(&[][..], Vec::as_slice);
         let health = snapshot.health.get(&host.id);
         let fencing = match health.and_then(|health| health.readiness.as_ref()) {
             _ if host.devices().next().is_none() => Tone::Warn.cell("no device"),
@@ -230,14 +230,19 @@ fn verdict(request: &PageRequest, host: &Host, view: &HostView) -> Vec<Note> {
     let mut notes = vec![first.advise("")];
     // The advice for a fenced host, or for a fence that needs a person, says the same with the host's name.
     let needs_person = fence.is_some_and(|fence| fence.stage == Stage::NeedsHuman);
-    let reasons = view.reasons.iter().filter(|reason| !needs_person && **reason != Reason::WaitsForNewBoot.to_string());
-    notes.extend(reasons.map(|reason| Tone::Warn.cell(sentence(reason)).advise("")));
+    if !needs_person {
+        let reasons = view.reasons.iter().filter(|reason| **reason != Reason::WaitsForNewBoot.to_string());
+        notes.extend(reasons.map(|reason| Tone::Warn.cell(sentence(reason)).advise("")));
+    }
     notes.extend(view.problems.iter().map(|problem| {
         if problem.needs_person { Tone::Bad } else { Tone::Idle }
             .cell(problem.sentence(host.id.as_str()))
             .advise(findings::help(&request.snapshot, String::new(), &problem.advice))
     }));
-    if let Some(bounds) = view.bounds.as_ref().filter(|_| host.up_boot().is_some() && !is_unheard) {
+    if host.up_boot().is_some()
+        && !is_unheard
+        && let Some(bounds) = &view.bounds
+    {
         let (off, silent) = (threshold(bounds.suspect_after_ms), threshold(bounds.lost_after_ms));
         let times = format!("It counts as lost after {off} of silence if it reads off, and after {silent} otherwise.");
         let forecast = request.snapshot.protection.health.assessment.hosts.get(&host.id);

@@ -165,8 +165,9 @@ pub(in crate::api::console) async fn export(request: PageRequest) -> Response {
     }
 }
 
-/// Returns a report for a post-mortem.
+/// Returns a report for a post-mortem. Unlike a page, it does not round its times.
 fn markdown(incident: &IncidentView, cluster: &str) -> String {
+    let exact = |millis| quorumfence_node_client::view::age(Some(millis));
     let row = |cells: &[String]| format!("| {} |", Vec::from_iter(cells.iter().map(|cell| plain(cell))).join(" | "));
     let mut lines = vec![
         format!("# Incident {}: {}\n", incident.number, plain(&incident.host)),
@@ -178,10 +179,13 @@ fn markdown(incident: &IncidentView, cluster: &str) -> String {
     lines.push("\n## Guests\n\n| guest | protection | outcome | downtime |\n| --- | --- | --- | ---: |".into());
     lines.extend(incident.guests.iter().map(|guest| row(&guest.row())));
     lines.push("\n## Phases\n\n| phase | from | took |\n| --- | ---: | ---: |".into());
-    lines.extend(timeline(incident).iter().map(|span| row(&[span.label.clone(), age(Some(span.from)), span.took()])));
+    for span in timeline(incident) {
+        let took = span.took_ms().map_or_else(|| chart::UNFINISHED.into(), exact);
+        lines.push(row(&[span.label, exact(span.from), took]));
+    }
     lines.push("\n## Events\n\n| time | UTC | by | event |\n| ---: | --- | --- | --- |".into());
     for event in &incident.events {
-        lines.push(row(&[age(Some(event.after_ms)), event.time.clone(), event.by.clone(), event.message.clone()]));
+        lines.push(row(&[exact(event.after_ms), event.time.clone(), event.by.clone(), event.message.clone()]));
     }
     lines.join("\n") + "\n"
 }

@@ -6,7 +6,7 @@ use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_node_client::view::server::{stale_list, state_name};
 use quorumfence_proto::pb::ServerState;
 
-use super::{events, findings};
+use super::{events, findings, hosts};
 use crate::api::console::page::{ActionKind, Block, Body, Cell, Note, Page, Tone, link, sentence, text};
 use crate::service::servers::Server;
 use crate::service::snapshot::Snapshot;
@@ -18,6 +18,12 @@ fn condition(snapshot: &Snapshot, server: &Server<'_>) -> Cell {
     match server.state {
         ServerState::Down | ServerState::Error => Tone::Bad.cell(name),
         _ if snapshot.listing.stale.is_some() => Tone::Warn.cell(format!("{name} (stale)")),
+        // Nova has a server as running until its silent host is fenced.
+        ServerState::Running
+            if snapshot.state.host(server.host).is_some_and(|host| hosts::is_unheard(snapshot, host)) =>
+        {
+            Tone::Warn.cell(state_name(ServerState::Unknown))
+        }
         ServerState::Running => Tone::Ok.cell(name),
         ServerState::Stopped | ServerState::Paused => Tone::Idle.cell(name),
         ServerState::Moving | ServerState::Unknown | ServerState::Unspecified => Tone::Warn.cell(name),
