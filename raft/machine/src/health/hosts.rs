@@ -76,20 +76,21 @@ pub(super) fn check(state: &State, inputs: &Inputs, connections: &ConnectionFact
 
 /// Adds to the advice about each silent host which of its guests a fence would not bring back.
 pub(super) fn name_unrecoverable_guests(assessment: &Assessment, findings: &mut Findings) {
-    let mut unrecoverable = BTreeMap::new();
+    let mut unrecoverable: BTreeMap<&HostId, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
     for guest in assessment.guests.values() {
         // What prevents the fence itself is in the advice already.
         if let Outlook::Blocked(why) = guest.forecast.overall()
             && assessment.hosts.get(&guest.host).is_some_and(|host| !matches!(host.overall(), Outlook::Blocked(_)))
         {
-            unrecoverable.entry(&guest.host).or_insert((why, Vec::new())).1.push(guest.name.clone());
+            unrecoverable.entry(&guest.host).or_default().entry(&why.text).or_default().push(guest.name.clone());
         }
     }
     for finding in findings.listed.iter_mut().filter(|finding| matches!(finding.code, Code::Silent | Code::Off)) {
         let Subject::Host(host) = &finding.subject else { continue };
-        let Some((why, guests)) = unrecoverable.get(host) else { continue };
-        let sentence = format!("But {} would not be recovered: {}.", named(guests), why.text);
-        *finding = finding.clone().detail(&one_line(&sentence));
+        for (why, guests) in unrecoverable.get(host).into_iter().flatten() {
+            let sentence = format!("A fence would not bring back {}: {why}.", named(guests));
+            *finding = finding.clone().detail(&one_line(&sentence));
+        }
     }
 }
 

@@ -18,7 +18,8 @@ pub(super) fn check(state: &State, inputs: &Inputs, findings: &mut Findings) {
         let remedies = [Op::ExportSettings.plain(), Op::ApplySettings.with("FILE")];
         findings.push(finding.advise("{} prints a file to edit, and {} applies it.", remedies));
     }
-    let (mut used, mut hosts) = (BTreeSet::new(), 0);
+    let mut used = BTreeSet::new();
+    let mut hosts = 0;
     for segment in state.hosts().filter_map(Host::segment) {
         used.insert(segment);
         hosts += 1;

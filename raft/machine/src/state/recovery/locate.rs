@@ -26,8 +26,10 @@ pub(crate) fn may_run_on(state: &State, id: InstanceId) -> impl Iterator<Item = 
 
 /// Returns a host that must report or be fenced before a guest's recovery can choose a target.
 pub(crate) fn awaited_host<'a>(state: &'a State, guest: &Instance) -> Option<&'a Host> {
-    let is_unassigned = guest.recovery.is_some() && guest.assignment().is_none();
-    may_run_on(state, guest.id).next().filter(|_| is_unassigned)
+    if guest.recovery.is_none() || guest.assignment().is_some() {
+        return None;
+    }
+    may_run_on(state, guest.id).next()
 }
 
 /// Returns whether a guest may still run on any host but `target`.

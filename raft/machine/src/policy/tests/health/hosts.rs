@@ -109,10 +109,10 @@ fn a_silent_host_whose_bmc_is_silent_too_is_promised_no_recovery() {
 #[test]
 fn a_silent_host_names_the_guests_that_its_fence_would_not_bring_back() {
     let mut site = unclear(Uncertainty::Waiting);
-    assert!(!advice(site.wait(2), Code::Silent).contains("would not be recovered"));
+    assert!(!advice(site.wait(2), Code::Silent).contains("would not bring back"));
     site.edit_segment(|segment| segment.evacuation_enabled = false);
     let advice = advice(&mut site, Code::Silent);
-    assert!(advice.contains("But vm11 would not be recovered: segment default"), "{advice}");
+    assert!(advice.contains("A fence would not bring back vm11: segment default"), "{advice}");
 }
 
 #[test]
