@@ -202,6 +202,7 @@ fn a_departure_keeps_its_doubts() {
         second_copies: quorumfence_machine::Added::default(),
         reboot_drain: quorumfence_machine::Added::default(),
         ended_boots: quorumfence_machine::Added::default(),
+        unpaired: quorumfence_machine::Added::default(),
         departures: [(InstanceId([1; 16]), departure)].into(),
     };
     assert_eq!(HostDefinitions::try_from(pb::HostDefinitions::from(definitions.clone())).unwrap(), definitions);

@@ -38,6 +38,7 @@ mod switches;
 mod tags;
 mod targets;
 mod unfinished;
+mod unpaired;
 mod wiring;
 
 use std::collections::BTreeSet;

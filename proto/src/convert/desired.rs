@@ -27,7 +27,8 @@ plain_enum!(OutageCause {
     Unexplained,
     MigratedAway,
     LostDefinition,
-    Unconfirmed
+    Unconfirmed,
+    LostInMigration
 });
 
 impl From<DesiredState> for pb::DesiredState {

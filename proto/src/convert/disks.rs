@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorumfence_machine::definitions::{
     Comparison, DefinitionOptions, DefinitionReport, Departure, HostDefinitions, RecordedDisks, SegmentDefinitions,
-    SnapshotRecords,
+    SnapshotRecords, UnpairedMigrations,
 };
 use quorumfence_machine::{
     Added, BootId, Change, DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks, InstanceId, LogIndex,
@@ -24,7 +24,7 @@ fn instance(bytes: Vec<u8>) -> Result<InstanceId, Error> {
 
 impl From<DefinitionReport> for pb::DefinitionReport {
     fn from(
-        DefinitionReport { leftovers, records, stalled_servers, stopped_copies, is_rebooting, file_clients }: DefinitionReport,
+        DefinitionReport { leftovers, records, stalled_servers, stopped_copies, is_rebooting, file_clients, leaving }: DefinitionReport,
     ) -> Self {
         let row = |(id, SnapshotRecords { has_snapshots, names }): (InstanceId, _)| pb::definition_report::Records {
             instance: id.0.into(),
@@ -38,6 +38,7 @@ impl From<DefinitionReport> for pb::DefinitionReport {
             stopped_copies: bytes_of(stopped_copies.0),
             is_rebooting: is_rebooting.0,
             file_clients: file_locks::rows_of_clients(file_clients.0),
+            leaving: bytes_of(leaving.0),
         }
     }
 }
@@ -55,6 +56,7 @@ impl TryFrom<pb::DefinitionReport> for DefinitionReport {
             stopped_copies: Added(ids(message.stopped_copies, "stopped_copies")?),
             is_rebooting: Added(message.is_rebooting),
             file_clients: Added(file_locks::clients(message.file_clients, "file_clients")?),
+            leaving: Added(ids(message.leaving, "leaving")?),
         })
     }
 }
@@ -86,7 +88,7 @@ impl TryFrom<pb::host_definitions::Disks> for RecordedDisks {
 
 impl From<HostDefinitions> for pb::HostDefinitions {
     fn from(
-        HostDefinitions { host, report, departures, second_copies, reboot_drain, ended_boots }: HostDefinitions,
+        HostDefinitions { host, report, departures, second_copies, reboot_drain, ended_boots, unpaired }: HostDefinitions,
     ) -> Self {
         let row = |(id, departure): (InstanceId, Departure)| pb::host_definitions::Departure {
             instance: id.0.into(),
@@ -100,6 +102,8 @@ impl From<HostDefinitions> for pb::HostDefinitions {
                 Comparison::Differs(disks) => Wire::Differs(disks.into()),
             }),
         };
+        let UnpairedMigrations { leaving, arriving } = unpaired.0;
+        let arrival = |(id, name): (InstanceId, String)| pb::host_definitions::Arrival { instance: id.0.into(), name };
         Self {
             host: host.into(),
             report: Some(report.into()),
@@ -107,6 +111,8 @@ impl From<HostDefinitions> for pb::HostDefinitions {
             second_copies: bytes_of(second_copies.0),
             reboot_drain: reboot_drain.0.map(|at| at.0),
             ended_boots: ended_boots.0.into_iter().map(Into::into).collect(),
+            unpaired_leaving: bytes_of(leaving),
+            unpaired_arriving: arriving.into_iter().map(arrival).collect(),
         }
     }
 }
@@ -127,6 +133,8 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
                 Departure { order, recorded, earlier_paths, may_be_start: row.may_be_start, comparison },
             ))
         })?;
+        let arriving =
+            each(message.unpaired_arriving, "unpaired_arriving", |row| Ok((instance(row.instance)?, row.name)))?;
         Ok(Self {
             host: name(message.host, "host")?,
             report: required(message.report, "report")?,
@@ -134,6 +142,10 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
             second_copies: Added(ids(message.second_copies, "second_copies")?),
             reboot_drain: Added(message.reboot_drain.map(LogIndex)),
             ended_boots: Added(list(message.ended_boots, "ended_boots")?),
+            unpaired: Added(UnpairedMigrations {
+                leaving: ids(message.unpaired_leaving, "unpaired_leaving")?,
+                arriving: sorted_map(arriving, "unpaired_arriving")?,
+            }),
         })
     }
 }

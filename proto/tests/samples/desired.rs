@@ -84,6 +84,7 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
         MigratedAway,
         LostDefinition,
         Unconfirmed,
+        LostInMigration,
     ];
     let mut records =
         Vec::from_iter(intents.map(stopped).into_iter().chain(causes.map(down)).map(Record::DesiredState));

@@ -58,6 +58,7 @@ pub(super) fn records(earlier: &[Record]) -> [Record; 4] {
             second_copies: Added::default(),
             reboot_drain: Added::default(),
             ended_boots: Added::default(),
+            unpaired: Added::default(),
         }),
         Record::SegmentDefinitions(segment.clone()),
         Record::Event(EventRecord { event, ..envelope.clone() }),

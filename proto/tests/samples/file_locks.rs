@@ -37,5 +37,6 @@ pub(super) fn records() -> [Record; 1] {
         second_copies: Added::default(),
         reboot_drain: Added::default(),
         ended_boots: Added(vec![ended]),
+        unpaired: Added::default(),
     })]
 }

@@ -58,6 +58,7 @@ pub(super) fn records(earlier: &[Record]) -> Vec<Record> {
             second_copies: Added::default(),
             reboot_drain: Added(Some(LogIndex(6))),
             ended_boots: Added::default(),
+            unpaired: Added::default(),
         }),
     ];
     let envelope = earlier.iter().find_map(|record| if let Record::Event(row) = record { Some(row) } else { None });

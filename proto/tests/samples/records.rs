@@ -112,12 +112,17 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::crashes::records(&records));
     add_version_5(&mut records);
     add_version_6(&mut records);
-    records.extend(super::desired::records(&records));
-    records.extend(super::disks::records(&records));
-    records.extend(super::switches::records(&records));
-    records.extend(super::mass_failures::records(&records));
-    records.extend(super::file_locks::records());
+    add_version_7(&mut records);
     named(records, record_name)
+}
+
+fn add_version_7(records: &mut Vec<Record>) {
+    records.extend(super::desired::records(records));
+    records.extend(super::disks::records(records));
+    records.extend(super::switches::records(records));
+    records.extend(super::mass_failures::records(records));
+    records.extend(super::file_locks::records());
+    records.extend(super::unpaired::records());
 }
 
 fn add_version_6(records: &mut Vec<Record>) {

@@ -38,6 +38,7 @@ pub(super) fn records(earlier: &[Record]) -> Vec<Record> {
         second_copies: servers(3),
         reboot_drain: Default::default(),
         ended_boots: Added::default(),
+        unpaired: Added::default(),
     };
     vec![
         Record::SegmentSwitches(row),

@@ -80,6 +80,9 @@ pub struct DefinitionReport {
     /// How file servers know this boot, if its segment releases file locks.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub file_clients: Added<FileClients>,
+    /// The protected guests that a live migration is taking away, or has just taken.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub leaving: Added<BTreeSet<InstanceId>>,
 }
 
 /// libvirt's records of one guest's snapshots and checkpoints.
@@ -106,6 +109,17 @@ pub struct HostDefinitions {
     pub reboot_drain: Added<Option<LogIndex>>,
     /// Its last boots whose file locks are to be released, oldest first.
     pub ended_boots: Added<Vec<EndedBoot>>,
+    /// Its migrations whose other end the log does not know.
+    pub unpaired: Added<UnpairedMigrations>,
+}
+
+/// The guests of one host that are in a migration whose other end the log does not know.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct UnpairedMigrations {
+    /// Its protected guests that are leaving, and that no other host has listed.
+    pub leaving: BTreeSet<InstanceId>,
+    /// The names of the tagged guests that are arriving and not registered. libvirt lists a start like an arrival.
+    pub arriving: BTreeMap<InstanceId, String>,
 }
 
 /// A guest that was ordered to start on another host than the one on which it ran.

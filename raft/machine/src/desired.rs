@@ -135,6 +135,8 @@ pub enum OutageCause {
     LostDefinition,
     /// Its record comes from a restore, and its disks are not confirmed.
     Unconfirmed,
+    /// Its host failed, or its arrival did, in a migration whose other end the log does not know.
+    LostInMigration,
 }
 
 /// The starts of a guest on one host, in one outage.

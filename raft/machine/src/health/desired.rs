@@ -165,6 +165,10 @@ impl State {
             ),
             OutageCause::SavedOnLostHost => format!("somebody had saved it when {host} failed or rebooted"),
             OutageCause::MigratedAway => format!("it left {host} by live migration, and no host reports it"),
+            OutageCause::LostInMigration => format!(
+                "{host} last reported it in the middle of a migration or a start, so it may be running on a host that the \
+                 cluster does not hear"
+            ),
             OutageCause::LostDefinition => format!("{host} has booted without its definition"),
             OutageCause::Unconfirmed => "its disks have not been confirmed since the restore".into(),
             OutageCause::Unexplained
@@ -302,6 +306,10 @@ fn advise_person(finding: Finding, cause: OutageCause) -> Finding {
         let advice =
             "Look for it with 'virsh list' on the other hosts. If it runs nowhere, run {}, or {} to leave it down.";
         finding.advise(advice, [start, stop]).after(UNKNOWN_GRACE)
+    } else if cause == OutageCause::LostInMigration {
+        let advice = "Look for it with 'virsh list', also on hosts outside the cluster. If it runs nowhere, run {}, or {} to \
+                      leave it down. If it has left the cluster, run {}.";
+        finding.advise(advice, [start, stop, Op::ForgetGuest.plain()])
     } else if cause == OutageCause::SavedOnLostHost {
         finding.advise("Once no backup is reading its disks, run {}. To leave it down, run {}.", [start, stop])
     } else if cause == OutageCause::LostDefinition {

@@ -39,6 +39,9 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
     if !matches_facts(stored, report) || state.has_news_of_definitions(id, report) {
         return true;
     }
+    if state.has_news_of_arrivals(id, report) {
+        return true;
+    }
     if report.instances.iter().any(|listed| guest_differs(state, host, stored, report, listed)) {
         return true;
     }

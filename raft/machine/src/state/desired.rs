@@ -22,7 +22,7 @@ pub(super) mod steps;
 
 pub(super) use self::attempts::host_reported;
 pub(crate) use self::attempts::{GIVE_UP_AFTER, retry_pause};
-pub(super) use self::evidence::{derive_all, follow};
+pub(super) use self::evidence::{derive_all, follow, lose_in_migration};
 pub(super) use self::failures::{ByDesiredState, requested};
 pub(crate) use self::steps::{CrashRemedy, StartHold};
 use super::indexed::Grouped;

@@ -297,7 +297,8 @@ pub(super) fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof,
         }
     }
     super::file_locks::fence_proven(state, &name, boot, &proof);
-    let mut events = recovery::open(state, at, &name, token);
+    let mut events = super::guest::unpaired::boot_ended(state, at, &name, boot);
+    events.extend(recovery::open(state, at, &name, token));
     events.push(Event::HostFenced { host: name, token, proof });
     events
 }

@@ -13,6 +13,7 @@
 //! | `storage`, `segment_storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
 //! | `lost_settings`, `forgotten` | old definitions that turn up again |
 //! | `leftovers` | definitions on former hosts, stale records, and snapshot records |
+//! | `unpaired` | migrations of which the log knows only one end |
 //! | `protect_all` | segments that protect all their guests |
 //! | `restored` | guests after a restore of the cluster |
 //! | `presence` | whether a guest really runs |
@@ -38,6 +39,7 @@ pub(super) mod state_copy;
 mod storable;
 pub(super) mod storage;
 pub(super) mod targets;
+pub(super) mod unpaired;
 mod unprotected;
 mod until_version_6;
 

@@ -121,10 +121,13 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
         guest::storage::record_dead_sessions(state, before);
         super::file_locks::host_rebooted(state, name, before.boot);
     }
-    let host = host_mut(state, name)?;
-    host.agent = Some(facts);
+    host_mut(state, name)?.agent = Some(facts);
 
     let mut events = Vec::new();
+    if boot_before != Some(report.boot) {
+        events.extend(guest::unpaired::boot_ended(state, at, name, boot_before));
+    }
+    let host = host_mut(state, name)?;
     if let Some(boot) = host.up_boot()
         && boot != report.boot
     {
@@ -137,6 +140,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     guest::targets::forget_outdated_refusals(state, name, before.as_ref());
     guest::leftovers::compare(state, name, report);
     events.extend(instance::apply_inventory(state, at, name, report, before.as_ref()));
+    events.extend(guest::unpaired::follow_inventory(state, at, name, report));
     events.extend(monitor::record_new_failures(state, at, name, report, before.as_ref()));
     events.extend(guest::storage::change_events(state, name, before.as_ref()));
     events.extend(fallback::reported(state, name, before.as_ref()));

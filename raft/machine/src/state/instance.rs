@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::report::{apply_inventory, reconcile_migrations, transfer, transfer_to_confirmed_hosts};
+pub(super) use self::report::{apply_inventory, reconcile_migrations, register, transfer, transfer_to_confirmed_hosts};
 use super::indexed::Grouped;
 use super::{AgentFacts, Host, HostState};
 use crate::added::Added;

@@ -58,6 +58,16 @@ pub(in crate::state) fn derive_all(state: &mut State) {
     }
 }
 
+/// Begins the outage of a guest that may run at the unknown end of a migration, or nowhere.
+pub(in crate::state) fn lose_in_migration(state: &mut State, id: InstanceId) {
+    update(state, id);
+    state.edit_desired(id, |state, desired| {
+        if desired.should_run() {
+            desired.set_outage(state, OutageCause::LostInMigration);
+        }
+    });
+}
+
 #[expect(clippy::wildcard_enum_match_arm, reason = "most events are not about a host's guests")]
 fn host_with_new_standing(event: &Event) -> Option<&HostId> {
     match event {
@@ -182,6 +192,7 @@ fn compare(state: &State, guest: &Instance, owner: &Host, desired: &mut DesiredS
             follow_announcement(state, owner, facts, desired);
             judge_impairment(state, guest, desired);
         }
+        InstanceState::Migrated if desired.outage_cause() == Some(OutageCause::LostInMigration) => {}
         InstanceState::Migrated if desired.should_run() => desired.keep_outage(state, OutageCause::MigratedAway),
         InstanceState::Migrated => {}
         InstanceState::Stopped | InstanceState::Crashed => judge_end(state, guest, owner, facts, desired),

@@ -196,6 +196,7 @@ impl State {
             second_copies: Added::default(),
             reboot_drain: Added(None),
             ended_boots: Added::default(),
+            unpaired: Added::default(),
         };
         let mut row = self.definitions.get(host).unwrap_or(&empty).clone();
         edit(&mut row);
@@ -219,6 +220,7 @@ pub(in crate::state) fn store_report(
         return Err(Rejected::WrongBoot(host.clone()));
     }
     let known = state.definitions_on(host).map(|row| row.report.stopped_copies.clone()).unwrap_or_default();
+    super::unpaired::note_leaving(state, host, &report.leaving);
     state.edit_definitions(host, |row| row.report.clone_from(report));
     for server in report.stopped_copies.difference(&known) {
         second_copies::note(state, host, *server);

@@ -224,10 +224,13 @@ fn fence_that_proves_down(guest: &Instance, owner: &Host) -> Option<Token> {
 fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction, fence: Token) -> Effect {
     let guest = known_guest(state, id)?;
     let protection = if guest.ha_enabled { None } else { unprotected::check(state, guest, action)? };
+    let has_left = guest.state == InstanceState::Migrated;
+    // A guest that has migrated away is not proven down. With a desired state, the operator's word ends the wait for it.
+    let is_awaited = has_left && state.desired_state(&id).is_none();
     let guest = state.instances.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
     let name = &guest.name;
     let host = &guest.owner;
-    if guest.state == InstanceState::Migrated && action.power().is_some() {
+    if is_awaited && action.power().is_some() {
         return Err(Rejected::Conflict(format!(
             "{name} left {host} by live migration, and no host has reported it since; look for it with 'virsh list'"
         )));
@@ -253,6 +256,9 @@ fn apply_to_down_guest(state: &mut State, at: LogIndex, id: InstanceId, action: 
     if action.wants_running() {
         // The recovery begins afresh, so that earlier refusals do not count.
         guest.state = InstanceState::Crashed;
+        if has_left {
+            guest.left_at = None;
+        }
         // A check can be wrong, and must not keep a guest down against an operator's word.
         *guest.tracking.tries_every_host = guest.recovery.is_some() && guest.record().is_some();
         guest.recovery = None;

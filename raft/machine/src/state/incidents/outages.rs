@@ -27,6 +27,7 @@ fn incident_cause(cause: OutageCause) -> IncidentCause {
         | OutageCause::SavedOnLostHost
         | OutageCause::Unexplained
         | OutageCause::MigratedAway
+        | OutageCause::LostInMigration
         | OutageCause::LostDefinition
         | OutageCause::Unconfirmed => IncidentCause::GuestDown,
     }

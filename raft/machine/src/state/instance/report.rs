@@ -91,7 +91,7 @@ pub(in crate::state) fn apply_inventory(
 fn apply_listed_guest(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &InstanceReport) -> Vec<Event> {
     let Some(known) = state.instances.get(&listed.id) else {
         if sender.may_own_guests && state.registers(listed) {
-            return vec![register(state, at, sender, listed)];
+            return vec![register(state, at, sender.id, listed, sender.report.as_of)];
         }
         return Vec::new();
     };
@@ -150,7 +150,7 @@ fn adopt(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &Instance
         return Vec::new();
     }
     // Nothing of the old record stays, so its state copies count only once this host has uploaded them again.
-    vec![register(state, at, sender, listed)]
+    vec![register(state, at, sender.id, listed, sender.report.as_of)]
 }
 
 /// Returns whether a stray copy was started beside another. Most strays come from a live migration instead, whose
@@ -245,7 +245,14 @@ impl State {
     }
 }
 
-fn register(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &InstanceReport) -> Event {
+/// Adds a guest to the registry, as its owner has listed it after the entry `as_of`.
+pub(in crate::state) fn register(
+    state: &mut State,
+    at: LogIndex,
+    owner: &HostId,
+    listed: &InstanceReport,
+    as_of: Option<LogIndex>,
+) -> Event {
     let guest = Instance {
         id: listed.id,
         name: listed.name.clone(),
@@ -253,7 +260,7 @@ fn register(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &Insta
         priority: listed.priority,
         memory_mib: listed.memory_mib,
         definition: Arc::clone(&listed.definition),
-        owner: sender.id.clone(),
+        owner: owner.clone(),
         token: Token(at),
         state: listed.state.of_owner(),
         seen_as_of: None,
@@ -266,8 +273,8 @@ fn register(state: &mut State, at: LogIndex, sender: &Sender<'_>, listed: &Insta
     };
     state.forgotten.remove(&listed.id);
     state.instances.insert(listed.id, guest);
-    record_sighting(state, at, listed, sender.report.as_of);
-    Event::InstanceRegistered { instance: listed.id, name: listed.name.clone(), host: sender.id.clone() }
+    record_sighting(state, at, listed, as_of);
+    Event::InstanceRegistered { instance: listed.id, name: listed.name.clone(), host: owner.clone() }
 }
 
 fn update_record(state: &mut State, at: LogIndex, listed: &InstanceReport, as_of: Option<LogIndex>) -> Vec<Event> {

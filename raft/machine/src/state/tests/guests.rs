@@ -11,6 +11,7 @@ mod record;
 mod restored;
 mod state_copies;
 mod storage;
+mod unpaired;
 mod until_version_6;
 
 use std::sync::Arc;

@@ -70,7 +70,7 @@ pub(in crate::state::tests) fn announce(rig: &mut Rig, sent: u64, stop: Option<S
 }
 
 /// Lets host1 announce a reboot and come back as `report` says.
-fn reboot_in_order(rig: &mut Rig, report: AgentReport) {
+pub(super) fn reboot_in_order(rig: &mut Rig, report: AgentReport) {
     announce(rig, 1000, Some(StopKind::Host));
     let new_boot = report.boot;
     send(rig, 1, report.clone());

@@ -347,7 +347,7 @@ fn an_announced_arrival_registers_no_guest_and_still_counts_once_its_source_has_
 }
 
 #[test]
-fn a_guest_that_arrives_from_a_silent_source_is_registered_only_once_it_runs() {
+fn a_guest_that_arrives_from_a_silent_source_is_owned_by_its_target_only_once_it_runs() {
     let arriving = || {
         let mut rig = Rig::green().upgraded();
         let mut coming = Rig::list(3, &[3, 5]);
@@ -358,7 +358,8 @@ fn a_guest_that_arrives_from_a_silent_source_is_registered_only_once_it_runs() {
 
     let mut target_dies = arriving();
     target_dies.fence(3);
-    assert!(target_dies.state.instance(&instance(5)).is_none(), "it still runs on its source");
+    let missing = target_dies.state.instance(&instance(5)).unwrap();
+    assert_eq!((missing.state, &missing.recovery), (InstanceState::Migrated, &None), "it may still run on its source");
 
     let mut aborted = arriving();
     aborted.report(3, 3, &[3]);

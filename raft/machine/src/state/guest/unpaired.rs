@@ -1,0 +1,156 @@
+//! Migrations of which the log knows only one end (rule 90 in deploy/docs/safety.md).
+//!
+//! The other end is a host outside the cluster, or one whose agent is not heard. If the known host fails, the guest may
+//! run at the other end, or nowhere.
+//!
+//! | the host has reported | this is noted until |
+//! | --- | --- |
+//! | that its protected guest is leaving | another host lists the guest, or the migration has failed |
+//! | a tagged guest that is not registered, as starting or arriving | the guest is registered, or no longer listed so |
+//!
+//! Invariant: a guest that is noted when its host's boot ends is neither started nor forgotten. It counts as migrated
+//! away, and is down until a host reports it or an operator starts or stops it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::added::Added;
+use crate::command::{AgentReport, InstanceReport};
+use crate::event::Event;
+use crate::id::{BootId, HostId, InstanceId};
+use crate::outcome::InstanceState;
+use crate::state::{Instance, State, desired, instance, may_run_on};
+use crate::token::LogIndex;
+
+impl State {
+    /// Returns whether a report lists other arrivals than the log has noted for its host.
+    pub(crate) fn has_news_of_arrivals(&self, host: &HostId, report: &AgentReport) -> bool {
+        let may_own_guests = self.host(host).is_some_and(|host| host.may_own_guests_in(report.boot));
+        if !self.guards_disks() || !may_own_guests {
+            return false;
+        }
+        let listed = self.unregistered_arrivals(report);
+        self.definitions_on(host).map_or(!listed.is_empty(), |row| row.unpaired.arriving != listed)
+    }
+
+    fn unregistered_arrivals(&self, report: &AgentReport) -> BTreeMap<InstanceId, String> {
+        let moving = report.instances.iter().filter(|listed| listed.state == InstanceState::Moving);
+        let unregistered = moving.filter(|listed| listed.ha_enabled && self.instance(&listed.id).is_none());
+        unregistered.map(|listed| (listed.id, listed.name.clone())).collect()
+    }
+
+    /// Returns whether a guest that leaves a host goes to one of which the log knows nothing.
+    fn has_unknown_target(&self, guest: &Instance, source: &HostId) -> bool {
+        let is_listed_elsewhere = may_run_on(self, guest.id).any(|host| host.id != *source);
+        guest.owner == *source && guest.migration().is_none() && !is_listed_elsewhere
+    }
+
+    /// Returns whether some host may have guests that it cannot report.
+    fn has_unheard_libvirt_host(&self) -> bool {
+        self.hosts().any(|host| host.agent.is_some() && !self.platform(&host.id).is_nova() && !self.is_heard(host))
+    }
+}
+
+/// Takes the guests that a host reports as leaving. This must come before that report replaces the last one.
+pub(super) fn note_leaving(state: &mut State, host: &HostId, leaving: &BTreeSet<InstanceId>) {
+    let known = state.definitions_on(host).map(|row| row.report.leaving.0.clone()).unwrap_or_default();
+    // A guest is judged only once, since the target stops listing it when the source dies.
+    let begun = leaving.difference(&known).filter_map(|id| state.instance(id));
+    let unpaired = Vec::from_iter(begun.filter(|guest| state.has_unknown_target(guest, host)).map(|guest| guest.id));
+    state.edit_definitions(host, |row| {
+        row.unpaired.leaving.retain(|id| leaving.contains(id));
+        row.unpaired.leaving.extend(unpaired);
+    });
+}
+
+/// Follows the migrations in an inventory that has just been applied.
+pub(in crate::state) fn follow_inventory(
+    state: &mut State,
+    at: LogIndex,
+    host: &HostId,
+    report: &AgentReport,
+) -> Vec<Event> {
+    for listed in report.instances.iter().filter(|listed| listed.state.is_here()) {
+        pair(state, listed.id, host);
+    }
+    if !state.has_news_of_arrivals(host, report) {
+        return Vec::new();
+    }
+    let mut arriving = state.unregistered_arrivals(report);
+    state.edit_definitions(host, |row| std::mem::swap(&mut row.unpaired.arriving, &mut arriving));
+    let mut vanished = arriving;
+    vanished.retain(|id, _| report.instances.iter().all(|listed| listed.id != *id));
+    // A migration also fails when its source dies. A source that is heard has reported the guest itself.
+    if vanished.is_empty() || !state.has_unheard_libvirt_host() {
+        return Vec::new();
+    }
+    register_as_missing(state, at, host, vanished)
+}
+
+/// Drops the note that a guest is leaving its owner, because another host lists it.
+fn pair(state: &mut State, id: InstanceId, target: &HostId) {
+    let Some(guest) = state.instance(&id).filter(|guest| guest.owner != *target) else { return };
+    let source = guest.owner.clone();
+    if state.definitions_on(&source).is_some_and(|row| row.unpaired.leaving.contains(&id)) {
+        state.edit_definitions(&source, |row| row.unpaired.leaving.retain(|leaving| *leaving != id));
+    }
+}
+
+/// Leaves the noted guests of a boot that has ended to a person. This must come before their recoveries are opened.
+pub(in crate::state) fn boot_ended(state: &mut State, at: LogIndex, host: &HostId, boot: Option<BootId>) -> Vec<Event> {
+    let Some(row) = state.definitions_on(host).filter(|row| !row.unpaired.is_unset()) else { return Vec::new() };
+    let noted = row.unpaired.0.clone();
+    state.edit_definitions(host, |row| row.unpaired = Added::default());
+
+    let may_have_left = |guest: &Instance| {
+        guest.owner == *host && guest.ha_enabled && guest.recovery.is_none() && guest.state == InstanceState::Running
+    };
+    let left = Vec::from_iter(noted.leaving.into_iter().filter(|id| state.instance(id).is_some_and(may_have_left)));
+    let arrivals = noted.arriving.keys().filter(|id| state.instance(id).is_none());
+    // The boot's last inventory would raise a claim, and that starts a guest which no host of the cluster has.
+    for id in Vec::from_iter(arrivals.chain(&left).copied()) {
+        if let Some((facts, boot)) = state.hosts.get_mut(host).and_then(|host| host.agent.as_mut()).zip(boot) {
+            facts.forget(boot, &id);
+        }
+    }
+    for id in left {
+        if let Some(guest) = state.instances.get_mut(&id) {
+            guest.state = InstanceState::Migrated;
+            guest.left_at = Some(at);
+        }
+        desired::lose_in_migration(state, id);
+    }
+    register_as_missing(state, at, host, noted.arriving)
+}
+
+/// Registers guests by their names alone. A host that lists one later brings its definition.
+fn register_as_missing(
+    state: &mut State,
+    at: LogIndex,
+    host: &HostId,
+    guests: BTreeMap<InstanceId, String>,
+) -> Vec<Event> {
+    let mut events = Vec::new();
+    for (id, name) in guests {
+        if state.instance(&id).is_some() {
+            continue;
+        }
+        let listed = InstanceReport {
+            id,
+            name,
+            state: InstanceState::Migrated,
+            ha_enabled: true,
+            priority: 0,
+            memory_mib: 0,
+            definition: "".into(),
+            details: Added(Some(Arc::default())),
+        };
+        events.push(instance::register(state, at, host, &listed, None));
+        // The next report that lists the guest clears this.
+        if let Some(guest) = state.instances.get_mut(&id) {
+            guest.tracking.undefined = true;
+        }
+        desired::lose_in_migration(state, id);
+    }
+    events
+}

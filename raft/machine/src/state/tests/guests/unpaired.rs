@@ -1,0 +1,140 @@
+//! Migrations of which the log knows only one end.
+
+use super::*;
+use crate::added::Added;
+use crate::command::Verdict;
+use crate::definitions::DefinitionReport;
+use crate::desired::OutageCause;
+use crate::outcome::InstanceState::{Migrated, Moving, Running, Stopped};
+
+fn report_leaving(rig: &mut Rig, guests: &[u8]) {
+    let leaving = Added(guests.iter().copied().map(instance).collect());
+    let report = DefinitionReport { leaving, ..DefinitionReport::default() };
+    rig.ok(Change::Definitions { host: host(1), boot: boot(1), report });
+}
+
+/// Returns the report of host2, with its own guest and one that is on its way in.
+fn receiving(guest: u8) -> AgentReport {
+    let mut report = running(2, &[2, guest]);
+    report.instances.iter_mut().filter(|row| row.id == instance(guest)).for_each(|row| row.state = Moving);
+    report
+}
+
+#[track_caller]
+fn is_left_to_a_person(rig: &Rig, number: u8) {
+    let guest = rig.state.instance(&instance(number)).unwrap();
+    assert_eq!((guest.state, &guest.recovery), (Migrated, &None));
+    assert_eq!(rig.state.outage_of(guest.id).unwrap().cause, OutageCause::LostInMigration);
+    let problems = rig.state.guest_problems();
+    let problem = problems.iter().find(|problem| problem.instance == guest.id).unwrap();
+    assert_eq!(problem.kind, ProblemKind::Down);
+    assert!(problem.text.contains("in the middle of a migration"), "{}", problem.text);
+}
+
+/// Has a host that is up list its own guest again, in an inventory from after the last entry.
+fn list_again(rig: &mut Rig, number: u8) {
+    let report = AgentReport { as_of: Some(rig.state.cluster().unwrap().applied), ..running(number, &[number]) };
+    rig.ok(Change::AgentReport { host: host(number), report });
+}
+
+#[test]
+fn a_guest_that_was_leaving_for_an_unknown_host_starts_only_on_an_operators_word() {
+    let mut rig = site();
+    report_leaving(&mut rig, &[1]);
+    rig.fence(1);
+    list_again(&mut rig, 2);
+    list_again(&mut rig, 3);
+    is_left_to_a_person(&rig, 1);
+    assert_eq!(rig.state.incident_of_guest(instance(1)), rig.state.incident_of_host(&host(1)));
+
+    rig.ok(request(GuestAction::Start));
+    assert!(first(&rig).recovery.is_some());
+}
+
+#[test]
+fn such_a_guest_can_be_left_down_or_turn_up_on_a_host() {
+    let lost = || {
+        let mut rig = site();
+        report_leaving(&mut rig, &[1]);
+        rig.fence(1);
+        rig
+    };
+    let mut stopped = lost();
+    stopped.ok(request(GuestAction::Shutdown));
+    assert_eq!(stopped.state.guest_problems(), []);
+
+    let mut found = lost();
+    send(&mut found, 2, running(2, &[1, 2]));
+    assert_eq!((&first(&found).owner, found.state.guest_problems()), (&host(2), vec![]));
+}
+
+#[test]
+fn such_a_guest_is_not_started_again_after_its_hosts_reboot() {
+    let mut rig = site();
+    report_leaving(&mut rig, &[1]);
+    desired::reboot_in_order(&mut rig, list(11, &[1], Stopped, &GuestDetails::default()));
+    list_again(&mut rig, 2);
+    list_again(&mut rig, 3);
+    is_left_to_a_person(&rig, 1);
+}
+
+#[test]
+fn a_guest_is_recovered_if_its_migration_had_failed_or_its_target_was_known() {
+    let mut aborted = site();
+    report_leaving(&mut aborted, &[1]);
+    report_leaving(&mut aborted, &[]);
+
+    let mut announced_first = site();
+    send(&mut announced_first, 2, receiving(1));
+    report_leaving(&mut announced_first, &[1]);
+    send(&mut announced_first, 2, running(2, &[2]));
+    report_leaving(&mut announced_first, &[1]);
+
+    let mut announced_later = site();
+    report_leaving(&mut announced_later, &[1]);
+    send(&mut announced_later, 2, receiving(1));
+    send(&mut announced_later, 2, running(2, &[2]));
+
+    for mut rig in [aborted, announced_first, announced_later] {
+        rig.fence(1);
+        assert!(first(&rig).recovery.is_some());
+    }
+}
+
+#[test]
+fn a_new_guest_is_named_if_its_host_dies_while_it_starts_or_arrives() {
+    let mut rig = site();
+    let mut untagged = receiving(7);
+    untagged.instances[1].ha_enabled = false;
+    send(&mut rig, 2, untagged);
+    send(&mut rig, 2, receiving(7));
+    assert_eq!(rig.state.guest_problems(), []);
+    rig.fence(2);
+    list_again(&mut rig, 1);
+    list_again(&mut rig, 3);
+    is_left_to_a_person(&rig, 7);
+
+    send(&mut rig, 1, running(1, &[1, 7]));
+    let found = rig.state.instance(&instance(7)).unwrap();
+    assert_eq!((&found.owner, found.state, &*found.definition), (&host(1), Running, "<domain/>"));
+    assert!(rig.state.outage_of(found.id).is_none());
+}
+
+#[test]
+fn a_new_guest_whose_arrival_fails_is_named_only_if_its_source_may_be_a_silent_host() {
+    for is_silent in [false, true] {
+        let mut rig = site();
+        for number in 1..=3 {
+            rig.vote_all(number, Verdict::Alive { boot: boot(number) });
+        }
+        send(&mut rig, 2, receiving(7));
+        if is_silent {
+            rig.fence(1);
+        }
+        send(&mut rig, 2, running(2, &[2]));
+        assert_eq!(rig.state.instance(&instance(7)).is_some(), is_silent);
+        if is_silent {
+            is_left_to_a_person(&rig, 7);
+        }
+    }
+}
