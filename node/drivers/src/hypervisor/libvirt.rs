@@ -52,6 +52,7 @@ mod memory;
 mod migration;
 mod networks;
 mod operations;
+mod outgoing;
 mod pools;
 mod reader;
 mod records;
@@ -379,7 +380,6 @@ impl Hypervisor for Libvirt {
             let mut seen = lock(&self.seen);
             seen.host = host;
             let stalled_servers = stalls::stalled_servers(&domains);
-            seen.definitions = definitions.map(|report| DefinitionReport { stalled_servers, ..report });
             *seen.host.storage = Some(StorageReport {
                 io_errors: self.event_state.io_errors(),
                 lock_waits: seen.attempts.lock_waits(),
@@ -395,7 +395,10 @@ impl Hypervisor for Libvirt {
                     seen.dismissed_crashes.insert(domain.instance);
                 }
             }
-            self.with_memory(domains, &ending_with_host)
+            let domains = self.with_memory(domains, &ending_with_host);
+            let report = definitions.map(|report| DefinitionReport { stalled_servers, ..report });
+            seen.definitions = outgoing::with_still_leaving(report, seen.definitions.as_ref(), &domains);
+            domains
         })
     }
 

@@ -133,8 +133,40 @@ fn a_new_guest_of_a_cut_off_source_is_not_started_again_if_its_target_dies_durin
 
     site.kill(2);
     site.runs_on("other", &[3]);
-    assert!(!site.run("instance list").contains("web"));
+    site.says("status", "web is down: host2 last reported it in the middle of a migration");
     assert_eq!(site.sh(3, "virsh list --all --name").trim(), "other");
     site.sh(1, "virsh domjobabort web || true; nft delete table inet cut");
     site.runs_on("web", &[1]);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_was_migrating_to_a_host_which_the_cluster_does_not_hear_is_not_recovered() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.wait_for_table(1, "web");
+    // With the override, host2 takes the guest as a host outside the cluster would.
+    site.sh(2, &format!("{CUT_OFF}; {PROGRAM} agent guard allow web"));
+    // The guest's memory does not get through yet.
+    site.sh(
+        2,
+        "nft 'add table inet slow; add chain inet slow in { type filter hook input priority 0; }
+        add rule inet slow in tcp dport 49152-49215 meta length > 1000 drop'",
+    );
+    let uri = site.host(2).libvirt_uri();
+    let address = site.host(2).address();
+    site.sh(1, &format!("virsh migrate --live web '{uri}' tcp://{address} >/dev/null 2>&1 &"));
+    until(|| site.sh(2, "virsh domstate web --reason || true"), |state| state.contains("paused (migrating)"));
+    // The inventory that brings this guest into the log also finds the migration.
+    site.start(1, "other", &guest("other", ""));
+
+    site.sh(1, CUT_OFF);
+    site.sh(2, "nft delete table inet slow");
+    until(|| site.sh(2, "virsh domstate web --reason"), |state| state.contains("running (migrated)"));
+    site.kill(1);
+    site.runs_on("other", &[3]);
+    site.says("status", "web is down: host1 last reported it in the middle of a migration");
+    assert_eq!(site.sh(3, "virsh list --all --name").trim(), "other");
+    site.sh(2, "nft delete table inet cut");
+    site.runs_on("web", &[2]);
 }

@@ -185,7 +185,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Subscribes to lifecycle, metadata, device, block job, I/O error and connection close events.
+    /// Subscribes to lifecycle, metadata, device, block job, I/O error, migration and connection close events.
     pub(super) fn register(connect: Connect, event_state: &Arc<EventState>) -> Result<Self, Error> {
         let subscription = SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO).subsec_nanos();
         let mut watch = Self { connect, callbacks: Vec::new(), cpus: OnceLock::new(), subscription };
@@ -195,6 +195,7 @@ impl Connection {
         watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_REMOVED, generic_device(), event_state)?;
         watch.add(sys::VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2, generic_block_job(), event_state)?;
         watch.add(sys::VIR_DOMAIN_EVENT_ID_IO_ERROR, generic_io_error(), event_state)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_MIGRATION_ITERATION, generic_migration(), event_state)?;
         watch.add_close(event_state)?;
         Ok(watch)
     }
@@ -316,6 +317,20 @@ fn generic_block_job() -> sys::virConnectDomainEventGenericCallback {
 }
 
 #[expect(unsafe_code, reason = "libvirt takes every callback as a generic one")]
+fn generic_migration() -> sys::virConnectDomainEventGenericCallback {
+    type Iteration = unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, c_int, *mut c_void);
+    unsafe extern "C" fn on_iteration(_: sys::virConnectPtr, _: sys::virDomainPtr, pass: c_int, opaque: *mut c_void) {
+        // The first pass over a guest's memory is the source's only sign that a migration has begun.
+        if pass == 1 {
+            // SAFETY: `opaque` is the Arc<EventState> of the registration, alive until `release`.
+            unsafe { event_state(opaque) }.change.notify_one();
+        }
+    }
+    // SAFETY: libvirt casts it back to this type before it calls it for VIR_DOMAIN_EVENT_ID_MIGRATION_ITERATION.
+    Some(unsafe { std::mem::transmute::<Iteration, GenericCallback>(on_iteration) })
+}
+
+#[expect(unsafe_code, reason = "libvirt takes every callback as a generic one")]
 fn generic_io_error() -> sys::virConnectDomainEventGenericCallback {
     type IoError =
         unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, *const c_char, *const c_char, c_int, *mut c_void);
@@ -403,89 +418,4 @@ unsafe extern "C" fn release(opaque: *mut c_void) {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::ffi::c_int;
-
-    use quorumfence_machine::InstanceId;
-    use virt::sys;
-
-    use super::{EventState, MIGRATED_MAX};
-
-    const VM: InstanceId = InstanceId([1; 16]);
-
-    fn after(events: &[(u32, u32)]) -> bool {
-        let event_state = EventState::default();
-        for (event, detail) in events {
-            event_state.lifecycle(VM, c_int::try_from(*event).unwrap(), c_int::try_from(*detail).unwrap());
-        }
-        event_state.migrated().contains(&VM)
-    }
-
-    #[test]
-    fn only_what_a_migration_took_away_and_did_not_come_back_has_migrated() {
-        let left = (sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_MIGRATED);
-        let shut_down = (sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN);
-        let coming = (sys::VIR_DOMAIN_EVENT_STARTED, sys::VIR_DOMAIN_EVENT_STARTED_MIGRATED);
-        let came = (sys::VIR_DOMAIN_EVENT_RESUMED, sys::VIR_DOMAIN_EVENT_RESUMED_MIGRATED);
-        let came_paused = (sys::VIR_DOMAIN_EVENT_SUSPENDED, sys::VIR_DOMAIN_EVENT_SUSPENDED_PAUSED);
-        let failed = (sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_FAILED);
-        let booted = (sys::VIR_DOMAIN_EVENT_STARTED, sys::VIR_DOMAIN_EVENT_STARTED_BOOTED);
-        let forgotten = (sys::VIR_DOMAIN_EVENT_UNDEFINED, sys::VIR_DOMAIN_EVENT_UNDEFINED_REMOVED);
-        for (events, has_migrated) in [
-            (&[left][..], true),
-            (&[left, forgotten], true),
-            (&[coming, came, left], true),
-            (&[left, coming], true),
-            (&[left, coming, failed], true),
-            (&[left, coming, failed, coming, came], false),
-            (&[left, coming, came, left], true),
-            (&[shut_down], false),
-            (&[left, coming, came], false),
-            (&[left, coming, came_paused], false),
-            (&[left, coming, came_paused, shut_down], false),
-            (&[came_paused, left], true),
-            (&[left, booted], false),
-            (&[left, shut_down], false),
-            (&[], false),
-        ] {
-            assert_eq!(after(events), has_migrated, "{events:?}");
-        }
-    }
-
-    #[test]
-    fn only_a_signal_from_outside_libvirt_is_a_crash() {
-        let by_signal = (sys::VIR_DOMAIN_EVENT_SHUTDOWN, sys::VIR_DOMAIN_EVENT_SHUTDOWN_HOST);
-        let by_guest = (sys::VIR_DOMAIN_EVENT_SHUTDOWN, sys::VIR_DOMAIN_EVENT_SHUTDOWN_GUEST);
-        let shut_down = (sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN);
-        let destroyed = (sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_DESTROYED);
-        let booted = (sys::VIR_DOMAIN_EVENT_STARTED, sys::VIR_DOMAIN_EVENT_STARTED_BOOTED);
-        for (events, signalled, crashed) in [
-            (&[by_signal][..], 1, 0),
-            (&[by_signal, shut_down], 0, 1),
-            (&[by_signal, destroyed], 0, 0),
-            (&[by_guest, shut_down], 0, 0),
-            (&[by_signal, shut_down, booted, by_guest, shut_down], 0, 0),
-        ] {
-            let event_state = EventState::default();
-            events.iter().for_each(|(event, detail)| event_state.note_crash(VM, *event, *detail));
-            assert_eq!(
-                (event_state.signalled().len(), event_state.crashed().len()),
-                (signalled, crashed),
-                "{events:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn what_is_remembered_is_bounded() {
-        let event_state = EventState::default();
-        let [event, detail] = [sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_MIGRATED]
-            .map(|number| c_int::try_from(number).unwrap());
-        for number in 0..=MIGRATED_MAX {
-            event_state.lifecycle(InstanceId((number as u128).to_be_bytes()), event, detail);
-        }
-        let [oldest, last] = [0, MIGRATED_MAX].map(|number| InstanceId((number as u128).to_be_bytes()));
-        let migrated = event_state.migrated();
-        assert_eq!((migrated.len(), migrated.contains(&oldest), migrated.contains(&last)), (MIGRATED_MAX, false, true));
-    }
-}
+mod tests;

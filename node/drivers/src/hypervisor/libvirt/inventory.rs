@@ -13,7 +13,7 @@ use super::records::RecordReader;
 use super::session::Fault;
 use super::state::{has_failed_post_copy, is_saved, is_suspended, state, was_booted};
 use super::tags::TagMemory;
-use super::{Failure, snapshots};
+use super::{Failure, outgoing, snapshots};
 use crate::hypervisor::definition::PRIORITY_DEFAULT;
 use crate::hypervisor::describe::{describe, one_line};
 use crate::hypervisor::needs::HostView;
@@ -30,11 +30,13 @@ pub(super) struct Reading {
     pub(super) has_parcel: bool,
     /// libvirt has an image of its memory, from which it would resume it.
     pub(super) has_image: bool,
+    /// It is protected, and a live migration is taking it away.
+    pub(super) is_leaving: bool,
 }
 
 impl Reading {
     pub(super) fn of(domain: Domain) -> Self {
-        Self { domain, has_parcel: false, has_image: false }
+        Self { domain, has_parcel: false, has_image: false, is_leaving: false }
     }
 }
 
@@ -142,7 +144,9 @@ pub(super) fn read(
         domain.details.add_problem(&one_line(&format!("its last tag cannot be written again: {failure}")));
         domain.details.notes.is_undecided = !domain.ha_enabled;
     }
-    Ok(Reading { has_parcel: snapshots::has_parcel(live.as_ref().unwrap_or(&persistent)), ..Reading::of(domain) })
+    let has_parcel = snapshots::has_parcel(live.as_ref().unwrap_or(&persistent));
+    let is_leaving = state == InstanceState::Running && domain.ha_enabled && outgoing::is_leaving(guest);
+    Ok(Reading { has_parcel, is_leaving, ..Reading::of(domain) })
 }
 
 /// Returns the row of a domain of which only the name and the state are known. Its memory of zero tells the controllers

@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use quorumfence_machine::definitions::DefinitionReport;
-use quorumfence_machine::{GuardTable, InstanceId, InstanceState, Location};
+use quorumfence_machine::{Added, GuardTable, InstanceId, InstanceState, Location};
 use virt::connect::Connect;
 
 use super::inventory::{self, Reading};
@@ -54,15 +54,18 @@ impl Upkeep<'_> {
         let read = || {
             let mut readings = inventory::list(connect, host, reader)?;
             self.saved.notice_discarded(&mut readings);
-            Ok::<_, Failure>(split(readings))
+            Ok::<_, Failure>(readings)
         };
-        let (mut domains, with_parcels) = read()?;
+        let readings = read()?;
+        let leaving = readings.iter().filter(|reading| reading.is_leaving).map(|reading| reading.domain.instance);
+        let leaving = Added(leaving.collect());
+        let (mut domains, with_parcels) = split(readings);
         // All of this comes before the report, which would make an old definition the cluster's.
         let mut has_changed = self.put_back_returned(&domains);
         has_changed |= arrival::define_all(self.session, &domains, self.table, self.arriving, self.files);
         let failures = self.settle_records(&domains, &with_parcels);
         if has_changed || !with_parcels.is_empty() {
-            (domains, _) = read()?;
+            (domains, _) = split(read()?);
         }
 
         for domain in &mut domains {
@@ -79,6 +82,7 @@ impl Upkeep<'_> {
         let report = DefinitionReport {
             leftovers: at_rest.map(|domain| domain.instance).collect(),
             records: snapshots::list(connect)?,
+            leaving,
             ..DefinitionReport::default()
         };
         let listed = BTreeSet::from_iter(domains.iter().map(|domain| domain.instance));
