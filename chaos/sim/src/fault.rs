@@ -395,10 +395,12 @@ pub enum GuestStep {
     Snapshot,
     /// An operator runs `instance move` for a stopped guest.
     RequestMove,
+    /// Somebody begins to migrate it to a host outside the cluster.
+    MigrateOut,
 }
 
 impl GuestStep {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::Save,
         Self::OptIn,
         Self::OptOut,
@@ -413,6 +415,7 @@ impl GuestStep {
         Self::WriteState,
         Self::Snapshot,
         Self::RequestMove,
+        Self::MigrateOut,
     ];
 
     fn word(self) -> &'static str {
@@ -425,6 +428,7 @@ impl GuestStep {
             Self::Forget => "forget",
             Self::Crash => "crash",
             Self::Hang => "hang",
+            Self::MigrateOut => "migrate-out",
             Self::FreezeAgent => "freeze-agent",
             Self::IoError => "io-error",
             Self::Recover => "recover",

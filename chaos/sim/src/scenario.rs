@@ -41,7 +41,7 @@ pub const BLESS: &str = "QUORUMFENCE_BLESS";
 const UPGRADED_LOG: &str = "upgraded.expect";
 
 /// Rules in deploy/docs/safety.md.
-pub const RULES: u8 = 89;
+pub const RULES: u8 = 90;
 
 /// Promises in deploy/docs/safety.md.
 const PROMISES: [&str; 17] =

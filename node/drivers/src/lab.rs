@@ -114,6 +114,11 @@ impl Laboratory {
         self.world().save(instance);
     }
 
+    /// Begins a live migration to a host outside the laboratory. It lasts until the guest's host loses its power.
+    pub fn begin_outside_migration(&self, instance: InstanceId) {
+        self.world().begin_outside_migration(instance);
+    }
+
     /// Lets a running guest write to its TPM.
     pub fn write_state(&self, instance: InstanceId) {
         self.world().write_state(instance);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
     Added, BootId, DiskList, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState,
     MonitorReport, Outcome, Refusal, StartChecks,
@@ -212,6 +213,11 @@ impl GuestControl for LaboratoryHypervisor {
             restores_state: Added(true),
             ..HostDetails::default()
         }
+    }
+
+    fn definitions(&self) -> Option<DefinitionReport> {
+        let leaving = Added(self.laboratory.world().leaving(&self.host));
+        (!leaving.is_empty()).then(|| DefinitionReport { leaving, ..DefinitionReport::default() })
     }
 
     async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {

@@ -94,6 +94,8 @@ struct Machine {
     /// Guests that migrated away and have not returned. libvirt stores this for persistent domains, and sends an event
     /// for the others.
     departed: BTreeMap<InstanceId, Domain>,
+    /// Guests in a live migration to a host outside the laboratory. It lasts until this host loses its power.
+    leaving: BTreeSet<InstanceId>,
     changes: watch::Sender<u64>,
     /// The guests whose start the guard has deferred in this boot.
     deferred: BTreeSet<InstanceId>,
@@ -137,6 +139,7 @@ impl World {
             running: BTreeMap::new(),
             incoming: BTreeMap::new(),
             departed: BTreeMap::new(),
+            leaving: BTreeSet::new(),
             changes: watch::Sender::new(0),
             deferred: BTreeSet::new(),
             disk: defined::Disk::default(),
@@ -321,6 +324,7 @@ impl World {
         machine.lose_unflushed_state();
         machine.incoming.clear();
         machine.departed.clear();
+        machine.leaving.clear();
         machine.deferred.clear();
         machine.listed_then.clear();
         machine.health = health::Health::default();

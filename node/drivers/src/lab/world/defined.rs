@@ -300,6 +300,17 @@ impl World {
         }
     }
 
+    pub(in crate::lab) fn begin_outside_migration(&mut self, instance: InstanceId) {
+        for machine in self.hosts.values_mut().filter(|machine| machine.running.contains_key(&instance)) {
+            machine.leaving.insert(instance);
+            machine.changes.send_modify(|changes| *changes += 1);
+        }
+    }
+
+    pub(in crate::lab) fn leaving(&self, host: &HostId) -> BTreeSet<InstanceId> {
+        self.hosts.get(host).map(|machine| machine.leaving.clone()).unwrap_or_default()
+    }
+
     /// Stops a copy on the cluster's order.
     pub(in crate::lab) fn stop_copy(&mut self, host: &HostId, instance: InstanceId) {
         let is_defined = self.hosts.values().any(|machine| machine.disk.definitions.contains_key(&instance));
