@@ -212,7 +212,7 @@ impl TagChange {
     }
 
     /// Lists the values that the change sets.
-    fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let switch = |on| if on { "on" } else { "off" };
         let parts = [
             self.enabled.map(|on| format!("protection {}", switch(on))),

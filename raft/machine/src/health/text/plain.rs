@@ -5,7 +5,7 @@ use super::settings::{describe_segment, describe_switches};
 use crate::command::{Destination, Uncertainty, Verdict};
 use crate::event::{Event, EventRecord};
 use crate::fallback::FallbackEvent;
-use crate::guest::GuestEvent;
+use crate::guest::{GuestAction, GuestEvent, StateKind};
 use crate::id::HostId;
 use crate::lifecycle::HostEvent;
 use crate::location::PolicyEvent;
@@ -67,8 +67,7 @@ impl EventRecord {
             Event::EvacuationPlanned { host, instances, .. } => format!("Nova has {instances} server(s) on {host}"),
             Event::EvacuationBegun { .. } => format!("Nova is asked to evacuate {guest}"),
             Event::InstanceStays { host, why, .. } => format!("{guest} stays on {host}: {why}"),
-            Event::InstanceChanged { host, what: GuestEvent::Fault(kind), .. } => format!("{guest} {kind} on {host}"),
-            Event::InstanceChanged { host, what, .. } => format!("{guest} on {host}: {what}"),
+            Event::InstanceChanged { host, what, .. } => guest_change(guest, host, what),
             Event::InstanceRegistered { name, host, .. } => format!("the cluster has found the guest {name} on {host}"),
             Event::InstanceMoved { from, to, .. } => format!("{guest} has moved from {from} to {to}"),
             Event::InstanceStray { host, owner, .. } => format!("{guest} was found on {host}, and belongs to {owner}"),
@@ -94,6 +93,13 @@ fn change_of_setup(event: &Event) -> Option<String> {
         Event::JoinTokenCreated { id } => format!("the join token {id} was created"),
         Event::JoinTokenRevoked { id } => format!("the join token {id} was revoked"),
         Event::AgentJoined { host } => format!("the agent of {host} has joined"),
+        Event::ControllerJoined { controller } => format!("{controller} has joined"),
+        Event::ControllerRetired { controller } => format!("{controller} has left the cluster for good"),
+        Event::PersonJoined { person } => format!("{person} has joined"),
+        Event::ReasonGiven { wish, reason } => format!("the cluster was asked to {wish}: {reason}"),
+        Event::SegmentChanged { segment, evacuation_enabled } => {
+            format!("evacuation was switched {} in segment {segment}", if *evacuation_enabled { "on" } else { "off" })
+        }
         Event::SegmentCreated { segment } => format!("segment {segment} was created"),
         Event::SegmentDeleted { segment } => format!("segment {segment} was deleted"),
         Event::PolicyChanged(PolicyEvent::Segment(segment)) => {
@@ -113,6 +119,44 @@ fn change_of_setup(event: &Event) -> Option<String> {
         Event::MaintenanceEnded { host } => format!("{host} is out of maintenance"),
         _ => return None,
     })
+}
+
+fn guest_change(guest: &str, host: &HostId, what: &GuestEvent) -> String {
+    match what {
+        GuestEvent::Requested(GuestAction::Tag(change)) => {
+            format!("a change of {guest} was requested: {}", change.describe())
+        }
+        GuestEvent::Done(GuestAction::Tag(change)) => format!("{host} has changed {guest}: {}", change.describe()),
+        GuestEvent::Requested(action) => format!("for {guest} on {host}, the {action} was requested"),
+        GuestEvent::Done(action) => format!("for {guest} on {host}, the {action} was carried out"),
+        GuestEvent::Failed(reason) => format!("a request for {guest} has failed on {host}: {reason}"),
+        GuestEvent::Forgotten(name) => format!("{name} was removed from the registry"),
+        GuestEvent::CopyStopped { was_only: false } => format!("a second copy of {guest} was stopped on {host}"),
+        GuestEvent::CopyStopped { was_only: true } => {
+            format!("a copy of {guest} was stopped on {host}, and no other copy is running")
+        }
+        GuestEvent::StateLeftBehind(kinds) => {
+            format!("{guest} was recovered on {host} without the state of its former host ({})", StateKind::list(kinds))
+        }
+        GuestEvent::KeepsCrashing(restarts) => {
+            format!("{guest} failed again on {host} after {restarts} restart(s), and is parked")
+        }
+        GuestEvent::Fault(kind) => format!("{guest} {kind} on {host}"),
+        GuestEvent::ProvenStopped => format!("{guest} is proven stopped on {host}, and moves to another host"),
+        GuestEvent::ProtectionLost => {
+            format!("{guest} is no longer protected, because its definition was changed on {host}")
+        }
+        GuestEvent::EvacuationFailed(why) => format!("the evacuation of {guest} to {host} has failed: {why}"),
+        GuestEvent::MigrationAsked => format!("Nova is asked to live-migrate {guest} away from {host}"),
+        GuestEvent::WaitTimedOut(rule) => {
+            format!("{guest} starts out of order, because its wait under rule {rule} has timed out")
+        }
+        GuestEvent::StartedTwice => format!("{guest} was started on {host} while another host was running it"),
+        GuestEvent::Down(cause) => format!("{guest} should run on {host}, and is down: {cause}"),
+        GuestEvent::RecordsLeftBehind(records) => format!(
+            "{guest} was recovered on {host} without libvirt's records of {records}; the data is still in its images"
+        ),
+    }
 }
 
 /// Returns the sentence for an event of a host whose own text has a token, a UUID or an exact time.
@@ -159,6 +203,16 @@ mod tests {
     use super::*;
     use crate::state::tests_rig::Rig;
     use crate::time::Millis;
+
+    #[test]
+    fn what_happens_to_a_guest_is_a_sentence() {
+        let host: HostId = "kvm1".parse().unwrap();
+        let events = [GuestEvent::Requested(GuestAction::Destroy), GuestEvent::CopyStopped { was_only: false }];
+        assert_eq!(
+            events.map(|what| guest_change("db", &host, &what)),
+            ["for db on kvm1, the forced stop was requested", "a second copy of db was stopped on kvm1"]
+        );
+    }
 
     #[test]
     fn a_changed_segment_is_a_sentence_without_exact_times() {
