@@ -8,6 +8,7 @@ use prost::Message as _;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::text::one_line;
 use quorumfence_machine::{Millis, NotifyTarget, WallMillis};
+use quorumfence_node_client::output::printable;
 use quorumfence_node_pki::directory::ControllerDescription;
 use quorumfence_proto::pb::{ClearTarget, TargetKind};
 use reqwest::Url;
@@ -182,9 +183,9 @@ impl Channel {
 /// Returns a message as people read it.
 pub(super) fn line(message: &Message) -> String {
     if message.is_about_incidents() {
-        return format!("{}: {}", message.topic, message.text);
+        return printable(&format!("{}: {}", message.topic, message.text));
     }
-    format!("{}: {}", message.topic, one_line(message.plain_text.as_ref().unwrap_or(&message.text)))
+    printable(&format!("{}: {}", message.topic, one_line(message.plain_text.as_ref().unwrap_or(&message.text))))
 }
 
 /// Returns at most so many characters, the last of which shows that there were more.

@@ -265,7 +265,7 @@ fn show_guest(request: &PageRequest) -> Result<Page, Failure> {
     }
     actions.push(power);
     let should_run = snapshot.state.desired_state(&row.id).is_some_and(|desired| desired.should_run());
-    if view.state == "down" || (should_run && matches!(view.state, "stopped" | "crashed")) {
+    if view.state == "down" || (should_run && matches!(view.state, "stopped" | "crashed" | "migrated")) {
         actions.push(ActionKind::Danger.to("Leave down", format!("{path}/stop")));
     }
     actions.extend(
