@@ -328,6 +328,17 @@ impl Libvirt {
     }
 }
 
+/// Lists the guests whose crash was dismissed as stopped, and forgets those that are no longer crashed.
+fn list_as_stopped(dismissed_crashes: &mut BTreeSet<InstanceId>, domains: &mut [Domain]) {
+    let dismissed = std::mem::take(dismissed_crashes);
+    for domain in domains.iter_mut().filter(|domain| domain.state == InstanceState::Crashed) {
+        if dismissed.contains(&domain.instance) {
+            domain.state = InstanceState::Stopped;
+            dismissed_crashes.insert(domain.instance);
+        }
+    }
+}
+
 impl Hypervisor for Libvirt {
     async fn inventory(&self, deadline: Duration) -> Outcome<Vec<Domain>> {
         lock(&self.seen).stamp = DirectoryTimes::read();
@@ -388,13 +399,7 @@ impl Hypervisor for Libvirt {
             seen.autostarts.retain(|id| {
                 domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
             });
-            let dismissed = std::mem::take(&mut seen.dismissed_crashes);
-            for domain in domains.iter_mut().filter(|domain| domain.state == InstanceState::Crashed) {
-                if dismissed.contains(&domain.instance) {
-                    domain.state = InstanceState::Stopped;
-                    seen.dismissed_crashes.insert(domain.instance);
-                }
-            }
+            list_as_stopped(&mut seen.dismissed_crashes, &mut domains);
             let domains = self.with_memory(domains, &ending_with_host);
             let report = definitions.map(|report| DefinitionReport { stalled_servers, ..report });
             seen.definitions = outgoing::with_still_leaving(report, seen.definitions.as_ref(), &domains);
