@@ -195,6 +195,10 @@ impl LaboratoryFeeder {
 
     fn set_armed(&self, is_armed: bool) {
         let mut world = self.laboratory.world();
+        // A simulated feeder outlives its host's power by up to a tick, and must not arm the watchdog of the next boot.
+        if world.boot(&self.host).is_none() {
+            return;
+        }
         self.has_opened.store(is_armed, Ordering::SeqCst);
         world.hardware(&self.host).is_armed = is_armed;
         world.restart_watchdog(&self.host, WATCHDOG_TIMEOUT);
