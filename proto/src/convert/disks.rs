@@ -23,9 +23,21 @@ fn instance(bytes: Vec<u8>) -> Result<InstanceId, Error> {
 }
 
 impl From<DefinitionReport> for pb::DefinitionReport {
-    fn from(
-        DefinitionReport { leftovers, records, stalled_servers, stopped_copies, is_rebooting, file_clients, leaving }: DefinitionReport,
-    ) -> Self {
+    fn from(report: DefinitionReport) -> Self {
+        let DefinitionReport {
+            leftovers,
+            records,
+            stalled_servers,
+            stopped_copies,
+            is_rebooting,
+            file_clients,
+            leaving,
+            stayed,
+        } = report;
+        let leaving_row = |(id, Millis(elapsed_ms)): (InstanceId, _)| pb::definition_report::Leaving {
+            instance: id.0.into(),
+            elapsed_ms,
+        };
         let row = |(id, SnapshotRecords { has_snapshots, names }): (InstanceId, _)| pb::definition_report::Records {
             instance: id.0.into(),
             has_snapshots,
@@ -38,7 +50,8 @@ impl From<DefinitionReport> for pb::DefinitionReport {
             stopped_copies: bytes_of(stopped_copies.0),
             is_rebooting: is_rebooting.0,
             file_clients: file_locks::rows_of_clients(file_clients.0),
-            leaving: bytes_of(leaving.0),
+            leaving: leaving.0.into_iter().map(leaving_row).collect(),
+            stayed: bytes_of(stayed.0),
         }
     }
 }
@@ -49,6 +62,7 @@ impl TryFrom<pb::DefinitionReport> for DefinitionReport {
         let records = each(message.records, "records", |row| {
             Ok((instance(row.instance)?, SnapshotRecords { has_snapshots: row.has_snapshots, names: row.names }))
         })?;
+        let leaving = each(message.leaving, "leaving", |row| Ok((instance(row.instance)?, Millis(row.elapsed_ms))))?;
         Ok(Self {
             leftovers: ids(message.leftovers, "leftovers")?,
             records: sorted_map(records, "records")?,
@@ -56,7 +70,8 @@ impl TryFrom<pb::DefinitionReport> for DefinitionReport {
             stopped_copies: Added(ids(message.stopped_copies, "stopped_copies")?),
             is_rebooting: Added(message.is_rebooting),
             file_clients: Added(file_locks::clients(message.file_clients, "file_clients")?),
-            leaving: Added(ids(message.leaving, "leaving")?),
+            leaving: Added(sorted_map(leaving, "leaving")?),
+            stayed: Added(ids(message.stayed, "stayed")?),
         })
     }
 }
@@ -231,6 +246,7 @@ impl From<DiskOrders> for pb::DiskOrders {
             migrate_at_reboot,
             is_draining,
             releases,
+            leaving,
         } = orders;
         Self {
             list_digest,
@@ -242,6 +258,7 @@ impl From<DiskOrders> for pb::DiskOrders {
             migrate_at_reboot_ms: migrate_at_reboot.0,
             is_draining,
             releases: file_locks::rows_of_releases(releases),
+            leaving: bytes_of(leaving),
         }
     }
 }
@@ -258,6 +275,7 @@ impl TryFrom<pb::DiskOrders> for DiskOrders {
             migrate_at_reboot: Millis(message.migrate_at_reboot_ms),
             is_draining: message.is_draining,
             releases: file_locks::releases(message.releases, "releases")?,
+            leaving: ids(message.leaving, "leaving")?,
             report: required(message.report, "report")?,
         })
     }

@@ -1,7 +1,7 @@
 //! Samples of migrations of which the log knows only one end, which cluster version 7 adds.
 
 use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions, UnpairedMigrations};
-use quorumfence_machine::{Added, InstanceId, Record};
+use quorumfence_machine::{Added, InstanceId, Millis, Record};
 
 use super::host;
 
@@ -10,7 +10,11 @@ pub(super) fn records() -> [Record; 1] {
     let arriving = [(InstanceId([2; 16]), "web".into())].into();
     [Record::Definitions(HostDefinitions {
         host: host(),
-        report: DefinitionReport { leaving: Added([leaving].into()), ..DefinitionReport::default() },
+        report: DefinitionReport {
+            leaving: Added([(leaving, Millis(1500))].into()),
+            stayed: Added([InstanceId([3; 16])].into()),
+            ..DefinitionReport::default()
+        },
         departures: [].into(),
         second_copies: Added::default(),
         reboot_drain: Added::default(),

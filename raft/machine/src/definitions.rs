@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::added::Added;
 use crate::file_locks::{EndedBoot, FileClients};
 use crate::id::{HostId, InstanceId, SegmentId};
+use crate::time::Millis;
 use crate::token::{LogIndex, Token};
 
 /// Why the host on which a guest ran last must not start it from the log's record. Its agent lifts this objection if it
@@ -80,9 +81,13 @@ pub struct DefinitionReport {
     /// How file servers know this boot, if its segment releases file locks.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub file_clients: Added<FileClients>,
-    /// The protected guests that a live migration is taking away, or has just taken.
+    /// The protected guests that a migration is taking away, each with the time that it has taken so far. That time makes
+    /// each sighting a new report.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
-    pub leaving: Added<BTreeSet<InstanceId>>,
+    pub leaving: Added<BTreeMap<InstanceId, Millis>>,
+    /// The guests that the log has noted as leaving, and that run here with no migration.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub stayed: Added<BTreeSet<InstanceId>>,
 }
 
 /// libvirt's records of one guest's snapshots and checkpoints.
@@ -116,7 +121,7 @@ pub struct HostDefinitions {
 /// The guests of one host that are in a migration whose other end the log does not know.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct UnpairedMigrations {
-    /// Its protected guests that are leaving, and that no other host has listed.
+    /// Its protected guests that were seen leaving for an unknown host, and were not seen to stay.
     pub leaving: BTreeSet<InstanceId>,
     /// The names of the tagged guests that are arriving and not registered. libvirt lists a start like an arrival.
     pub arriving: BTreeMap<InstanceId, String>,

@@ -257,6 +257,7 @@ fn report<E: AgentEnvironment>(
 ) -> bool {
     shared.disks.stopped_copies.send_modify(|servers| servers.retain(|id| !orders.report.stopped_copies.contains(id)));
     let mut present = present_report(shared).unwrap_or_else(|| orders.report.clone());
+    present.stayed.retain(|id| orders.leaving.contains(id));
     *present.is_rebooting = shared.disks.is_rebooting.load(Ordering::SeqCst);
     // An agent that has just restarted leaves the clients in the log, in case its host dies before they are checked.
     *present.file_clients =

@@ -401,8 +401,7 @@ impl Hypervisor for Libvirt {
             });
             list_as_stopped(&mut seen.dismissed_crashes, &mut domains);
             let domains = self.with_memory(domains, &ending_with_host);
-            let report = definitions.map(|report| DefinitionReport { stalled_servers, ..report });
-            seen.definitions = outgoing::with_still_leaving(report, seen.definitions.as_ref(), &domains);
+            seen.definitions = definitions.map(|report| DefinitionReport { stalled_servers, ..report });
             domains
         })
     }

@@ -1,12 +1,13 @@
 //! A simulated hypervisor.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::definitions::DefinitionReport;
 use quorumfence_machine::{
-    Added, BootId, DiskList, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState,
+    Added, BootId, DiskList, Doubt, FailureSigns, GuardTable, HostDetails, HostId, InstanceId, InstanceState, Millis,
     MonitorReport, Outcome, Refusal, StartChecks,
 };
 use tokio::time::{sleep, timeout};
@@ -216,7 +217,8 @@ impl GuestControl for LaboratoryHypervisor {
     }
 
     fn definitions(&self) -> Option<DefinitionReport> {
-        let leaving = Added(self.laboratory.world().leaving(&self.host));
+        let leaving = self.laboratory.world().leaving(&self.host).into_iter().map(|id| (id, Millis::ZERO));
+        let leaving = Added(BTreeMap::from_iter(leaving));
         (!leaving.is_empty()).then(|| DefinitionReport { leaving, ..DefinitionReport::default() })
     }
 

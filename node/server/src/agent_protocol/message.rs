@@ -330,6 +330,7 @@ mod tests {
             is_draining: true,
             releases: [(BootId([2; 16]), FileClient::CephFs { fsid: "a".into(), session: 7.try_into().unwrap() })]
                 .into(),
+            leaving: [instance].into(),
             report,
         };
         for message in [

@@ -139,9 +139,8 @@ fn a_new_guest_of_a_cut_off_source_is_not_started_again_if_its_target_dies_durin
     site.runs_on("web", &[1]);
 }
 
-#[test]
-#[ignore = "needs root, libvirt and QEMU"]
-fn a_guest_that_was_migrating_to_a_host_which_the_cluster_does_not_hear_is_not_recovered() {
+/// Returns a site on which `web` has begun to migrate from host1 to host2, which the cluster does not hear.
+fn with_a_leaving_guest(options: &str) -> Site {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
     site.wait_for_table(1, "web");
@@ -155,11 +154,44 @@ fn a_guest_that_was_migrating_to_a_host_which_the_cluster_does_not_hear_is_not_r
     );
     let uri = site.host(2).libvirt_uri();
     let address = site.host(2).address();
-    site.sh(1, &format!("virsh migrate --live web '{uri}' tcp://{address} >/dev/null 2>&1 &"));
+    site.sh(1, &format!("virsh migrate {options} web '{uri}' tcp://{address} >/dev/null 2>&1 &"));
     until(|| site.sh(2, "virsh domstate web --reason || true"), |state| state.contains("paused (migrating)"));
     // The inventory that brings this guest into the log also finds the migration.
     site.start(1, "other", &guest("other", ""));
+    site
+}
 
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_is_paused_for_such_a_migration_is_not_recovered_after_its_agents_restart() {
+    let site = with_a_leaving_guest("");
+    until(|| site.sh(1, "virsh domstate web --reason"), |state| state.contains("paused (migrating)"));
+    site.configure_agent(1, "");
+    site.start(1, "third", &guest("third", ""));
+    site.kill(1);
+    site.runs_on("third", &[3]);
+    site.says("status", "web is down: host1 last reported it in the middle of a migration");
+    assert!(!site.sh(3, "virsh list --all --name").contains("web"));
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_is_recovered_again_once_such_a_migration_is_aborted() {
+    let site = with_a_leaving_guest("--live");
+    site.sh(1, "virsh domjobabort web");
+    until(|| site.sh(1, "virsh domjobinfo web"), |job| job.contains("None"));
+    site.start(1, "third", &guest("third", ""));
+    site.sh(2, "nft delete table inet slow; nft delete table inet cut");
+    until(|| site.sh(2, "virsh list --name"), |running| running.trim().is_empty());
+    site.turns_green();
+    site.kill(1);
+    site.runs_on("web", &[2, 3]);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_was_migrating_to_a_host_which_the_cluster_does_not_hear_is_not_recovered() {
+    let site = with_a_leaving_guest("--live");
     site.sh(1, CUT_OFF);
     site.sh(2, "nft delete table inet slow");
     until(|| site.sh(2, "virsh domstate web --reason"), |state| state.contains("running (migrated)"));

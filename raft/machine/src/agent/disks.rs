@@ -133,4 +133,6 @@ pub struct DiskOrders {
     pub is_draining: bool,
     /// The clients of file servers that the agent is to release, each with its boot.
     pub releases: BTreeSet<(BootId, FileClient)>,
+    /// The guests that the log has noted as leaving for an unknown host. The agent is to report those that have stayed.
+    pub leaving: BTreeSet<InstanceId>,
 }

@@ -8,12 +8,13 @@ use virt::domain::{Domain as Guest, DomainPausedReason, DomainStateReason};
 use virt::error::ErrorNumber;
 use virt::sys;
 
+use super::outgoing::{self, Outgoing};
 use super::reader::GuestReader;
 use super::records::RecordReader;
 use super::session::Fault;
 use super::state::{has_failed_post_copy, is_saved, is_suspended, state, was_booted};
 use super::tags::TagMemory;
-use super::{Failure, outgoing, snapshots};
+use super::{Failure, snapshots};
 use crate::hypervisor::definition::PRIORITY_DEFAULT;
 use crate::hypervisor::describe::{describe, one_line};
 use crate::hypervisor::needs::HostView;
@@ -30,13 +31,13 @@ pub(super) struct Reading {
     pub(super) has_parcel: bool,
     /// libvirt has an image of its memory, from which it would resume it.
     pub(super) has_image: bool,
-    /// It is protected, and a live migration is taking it away.
-    pub(super) is_leaving: bool,
+    /// Whether a migration is taking it away. Only a protected guest is asked.
+    pub(super) outgoing: Outgoing,
 }
 
 impl Reading {
     pub(super) fn of(domain: Domain) -> Self {
-        Self { domain, has_parcel: false, has_image: false, is_leaving: false }
+        Self { domain, has_parcel: false, has_image: false, outgoing: Outgoing::Unknown }
     }
 }
 
@@ -145,8 +146,8 @@ pub(super) fn read(
         domain.details.notes.is_undecided = !domain.ha_enabled;
     }
     let has_parcel = snapshots::has_parcel(live.as_ref().unwrap_or(&persistent));
-    let is_leaving = state == InstanceState::Running && domain.ha_enabled && outgoing::is_leaving(guest);
-    Ok(Reading { has_parcel, is_leaving, ..Reading::of(domain) })
+    let outgoing = if state.is_here() && domain.ha_enabled { outgoing::read(guest, state) } else { Outgoing::Unknown };
+    Ok(Reading { has_parcel, outgoing, ..Reading::of(domain) })
 }
 
 /// Returns the row of a domain of which only the name and the state are known. Its memory of zero tells the controllers

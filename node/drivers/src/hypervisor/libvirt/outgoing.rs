@@ -1,49 +1,69 @@
-//! Finds the guests that a live migration is taking away, whoever has begun it. libvirt calls no hook on the source.
+//! Finds the guests that a migration is taking away, whoever has begun it. libvirt calls no hook on the source.
 
-use std::ffi::c_int;
+use std::ffi::{c_int, c_ulonglong};
 use std::ptr;
 
-use quorumfence_machine::InstanceState;
-use quorumfence_machine::definitions::DefinitionReport;
-use virt::domain::Domain as Guest;
+use quorumfence_machine::{InstanceState, Millis};
+use virt::domain::{Domain as Guest, DomainPausedReason, DomainStateReason};
+use virt::enumutil::Enum;
+use virt::error::Error;
 use virt::sys;
 
-use crate::order::Domain;
+/// Whether a migration is taking a guest away.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outgoing {
+    /// One has been at it for this long. The time is zero once the guest may run on the target.
+    Leaving(Millis),
+    /// The guest runs here, and none is.
+    Staying,
+    /// libvirt has not said.
+    Unknown,
+}
 
-/// Returns whether a guest's job is a migration to another host. Like any job, this waits for the guest's lock.
+/// Asks libvirt about a guest. Like any job, this may wait for the guest's lock.
+pub(super) fn read(guest: &Guest, state: InstanceState) -> Outgoing {
+    let by_job =
+        |without_job| migration_time(guest).map_or(Outgoing::Unknown, |job| job.map_or(without_job, Outgoing::Leaving));
+    if state == InstanceState::Running {
+        return by_job(Outgoing::Staying);
+    }
+    let Ok((_, Enum::Known(DomainStateReason::Paused(Enum::Known(reason))))) = guest.state() else {
+        return Outgoing::Unknown;
+    };
+    if matches!(reason, DomainPausedReason::PostCopy | DomainPausedReason::PostCopyFailed) {
+        Outgoing::Leaving(Millis::ZERO)
+    } else if reason == DomainPausedReason::Migration {
+        // The target answers with an error. A source whose client has gone has no job, and does not know the result.
+        by_job(Outgoing::Leaving(Millis::ZERO))
+    } else {
+        Outgoing::Unknown
+    }
+}
+
+/// Returns for how long a guest's job has run, if that job is a migration to another host.
 #[expect(unsafe_code, reason = "`job_stats` of virt 0.5 frees its result with the wrong allocator")]
-pub(super) fn is_leaving(guest: &Guest) -> bool {
+fn migration_time(guest: &Guest) -> Result<Option<Millis>, Error> {
     let mut kind: c_int = 0;
     let mut parameters = ptr::null_mut();
     let mut count: c_int = 0;
     let mut operation: c_int = 0;
+    let mut elapsed: c_ulonglong = 0;
     // SAFETY: `guest` holds a reference to the domain during the calls. On success libvirt has allocated `count`
     // parameters, or none, and they are freed once, by libvirt.
     unsafe {
         if sys::virDomainGetJobStats(guest.as_ptr(), &raw mut kind, &raw mut parameters, &raw mut count, 0) != 0 {
-            return false;
+            return Err(Error::last_error());
         }
         if count > 0 {
             sys::virTypedParamsGetInt(parameters, count, sys::VIR_DOMAIN_JOB_OPERATION.as_ptr(), &raw mut operation);
+            sys::virTypedParamsGetULLong(
+                parameters,
+                count,
+                sys::VIR_DOMAIN_JOB_TIME_ELAPSED.as_ptr(),
+                &raw mut elapsed,
+            );
         }
         sys::virTypedParamsFree(parameters, count);
     }
-    operation.cast_unsigned() == sys::VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT
-}
-
-/// Adds the guests that were leaving in the last report, and are now paused for the switch or gone. The log may get the
-/// new report before the inventory that says where they are.
-pub(super) fn with_still_leaving(
-    report: Option<DefinitionReport>,
-    last: Option<&DefinitionReport>,
-    domains: &[Domain],
-) -> Option<DefinitionReport> {
-    let mut report = report?;
-    for domain in domains {
-        let was_leaving = last.is_some_and(|last| last.leaving.contains(&domain.instance));
-        if was_leaving && matches!(domain.state, InstanceState::Moving | InstanceState::Migrated) {
-            report.leaving.insert(domain.instance);
-        }
-    }
-    Some(report)
+    Ok((operation.cast_unsigned() == sys::VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT).then_some(Millis(elapsed)))
 }

@@ -171,7 +171,7 @@ fn as_last_read(guest: &Guest, last: Option<&(Option<u32>, Reading)>) -> Result<
     if domain.state == InstanceState::Running && !is_same_process {
         domain.state = InstanceState::Moving;
     }
-    Ok(Reading { is_leaving: last.is_leaving && is_same_process, ..Reading::of(domain) })
+    Ok(Reading::of(domain))
 }
 
 /// Returns whether a call to the guest's QEMU has held its job lock for a while. Asking never waits.

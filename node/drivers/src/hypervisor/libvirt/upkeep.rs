@@ -13,11 +13,12 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use quorumfence_machine::definitions::DefinitionReport;
-use quorumfence_machine::{Added, GuardTable, InstanceId, InstanceState, Location};
+use quorumfence_machine::{GuardTable, InstanceId, InstanceState, Location};
 use virt::connect::Connect;
 
 use super::inventory::{self, Reading};
 use super::migration::has_job;
+use super::outgoing::Outgoing;
 use super::reader::GuestReader;
 use super::saved::SavedGuests;
 use super::session::Session;
@@ -57,8 +58,7 @@ impl Upkeep<'_> {
             Ok::<_, Failure>(readings)
         };
         let readings = read()?;
-        let leaving = readings.iter().filter(|reading| reading.is_leaving).map(|reading| reading.domain.instance);
-        let leaving = Added(leaving.collect());
+        let migrations = outgoing_migrations(&readings);
         let (mut domains, with_parcels) = split(readings);
         // All of this comes before the report, which would make an old definition the cluster's.
         let mut has_changed = self.put_back_returned(&domains);
@@ -82,8 +82,7 @@ impl Upkeep<'_> {
         let report = DefinitionReport {
             leftovers: at_rest.map(|domain| domain.instance).collect(),
             records: snapshots::list(connect)?,
-            leaving,
-            ..DefinitionReport::default()
+            ..migrations
         };
         let listed = BTreeSet::from_iter(domains.iter().map(|domain| domain.instance));
         let set_aside = aside::guests(self.files).into_iter().filter(|id| !listed.contains(id));
@@ -147,6 +146,20 @@ impl Upkeep<'_> {
         }
         snapshots::remove_parcel(&guest)
     }
+}
+
+/// Returns a report of only the guests that are leaving, and of all that are staying.
+fn outgoing_migrations(readings: &[Reading]) -> DefinitionReport {
+    let mut report = DefinitionReport::default();
+    for reading in readings {
+        let id = reading.domain.instance;
+        match reading.outgoing {
+            Outgoing::Leaving(elapsed) => report.leaving.extend([(id, elapsed)]),
+            Outgoing::Staying => report.stayed.extend([id]),
+            Outgoing::Unknown => {}
+        }
+    }
+    report
 }
 
 fn split(readings: Vec<Reading>) -> (Vec<Domain>, BTreeSet<InstanceId>) {

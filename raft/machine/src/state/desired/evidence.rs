@@ -284,6 +284,7 @@ fn judge_end(state: &State, guest: &Instance, owner: &Host, facts: &AgentFacts, 
             }
         }
         Some(_) | None => match cause_of_end(guest, owner, facts, before, desired) {
+            Some(_) if state.may_have_left(guest) => desired.set_outage(state, OutageCause::LostInMigration),
             Some(cause) => desired.set_outage(state, cause),
             None if guest.is_saved() => desired.outage = None,
             None => desired.set_to_stop(state, Intent::ShutDown),

@@ -153,6 +153,9 @@ fn cause_of_failure(
     desired: &DesiredState,
     kind: FaultKind,
 ) -> OutageCause {
+    if kind == FaultKind::Crashed && state.may_have_left(guest) {
+        return OutageCause::LostInMigration;
+    }
     let is_shutting_down = owner.announced_stop() == Some(StopKind::Host)
         || owner.agent.as_ref().is_some_and(|facts| has_ended_with_shutdown(owner, facts, desired));
     if is_shutting_down && kind == FaultKind::Crashed {

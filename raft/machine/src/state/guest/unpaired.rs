@@ -5,17 +5,19 @@
 //!
 //! | the host has reported | this is noted until |
 //! | --- | --- |
-//! | that its protected guest is leaving | another host lists the guest, or the migration has failed |
+//! | that its protected guest is leaving | another host lists the guest, or the host reports that it has stayed |
 //! | a tagged guest that is not registered, as starting or arriving | the guest is registered, or no longer listed so |
 //!
 //! Invariant: a guest that is noted when its host's boot ends is neither started nor forgotten. It counts as migrated
-//! away, and is down until a host reports it or an operator starts or stops it.
+//! away, and is down until a host reports it or an operator starts or stops it. A report that merely omits a guest drops
+//! no note: the agent may have restarted, or libvirt may not have answered.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::added::Added;
 use crate::command::{AgentReport, InstanceReport};
+use crate::definitions::DefinitionReport;
 use crate::event::Event;
 use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::InstanceState;
@@ -31,6 +33,11 @@ impl State {
         }
         let listed = self.unregistered_arrivals(report);
         self.definitions_on(host).map_or(!listed.is_empty(), |row| row.unpaired.arriving != listed)
+    }
+
+    /// Returns whether a guest may have left its owner for a host of which the log knows nothing.
+    pub(in crate::state) fn may_have_left(&self, guest: &Instance) -> bool {
+        self.definitions_on(&guest.owner).is_some_and(|row| row.unpaired.leaving.contains(&guest.id))
     }
 
     fn unregistered_arrivals(&self, report: &AgentReport) -> BTreeMap<InstanceId, String> {
@@ -52,18 +59,22 @@ impl State {
 }
 
 /// Takes the guests that a host reports as leaving. This must come before that report replaces the last one.
-pub(super) fn note_leaving(state: &mut State, host: &HostId, leaving: &BTreeSet<InstanceId>) {
-    let known = state.definitions_on(host).map(|row| row.report.leaving.0.clone()).unwrap_or_default();
-    // A guest is judged only once, since the target stops listing it when the source dies.
-    let begun = leaving.difference(&known).filter_map(|id| state.instance(id));
-    let unpaired = Vec::from_iter(begun.filter(|guest| state.has_unknown_target(guest, host)).map(|guest| guest.id));
-    state.edit_definitions(host, |row| {
-        row.unpaired.leaving.retain(|id| leaving.contains(id));
-        row.unpaired.leaving.extend(unpaired);
-    });
+pub(super) fn note_leaving(state: &mut State, host: &HostId, report: &DefinitionReport) {
+    let known = state.definitions_on(host);
+    let mut noted = known.map(|row| row.unpaired.leaving.clone()).unwrap_or_default();
+    noted.retain(|id| !report.stayed.contains(id) && state.instance(id).is_some_and(|guest| guest.owner == *host));
+    for (id, elapsed) in report.leaving.iter() {
+        // Each sighting is judged, since it may be of a later migration to another host. An old one is not judged again:
+        // a target stops listing the guest when the source dies.
+        let is_new = known.is_none_or(|row| row.report.leaving.get(id) != Some(elapsed));
+        if is_new && state.instance(id).is_some_and(|guest| state.has_unknown_target(guest, host)) {
+            noted.insert(*id);
+        }
+    }
+    state.edit_definitions(host, |row| row.unpaired.leaving = noted);
 }
 
-/// Follows the migrations in an inventory that has just been applied.
+/// Follows the migrations in an inventory. This must come before the inventory changes the guests' records.
 pub(in crate::state) fn follow_inventory(
     state: &mut State,
     at: LogIndex,
@@ -76,22 +87,27 @@ pub(in crate::state) fn follow_inventory(
     if !state.has_news_of_arrivals(host, report) {
         return Vec::new();
     }
-    let mut arriving = state.unregistered_arrivals(report);
-    state.edit_definitions(host, |row| std::mem::swap(&mut row.unpaired.arriving, &mut arriving));
-    let mut vanished = arriving;
-    vanished.retain(|id, _| report.instances.iter().all(|listed| listed.id != *id));
+    let mut failed = state.definitions_on(host).map(|row| row.unpaired.arriving.clone()).unwrap_or_default();
+    // A guest that is listed as crashed is down anyway. One that is listed as stopped would pass for shut down.
+    for listed in report.instances.iter().filter(|listed| listed.state != InstanceState::Stopped) {
+        failed.remove(&listed.id);
+    }
+    let arriving = state.unregistered_arrivals(report);
+    state.edit_definitions(host, |row| row.unpaired.arriving = arriving);
     // A migration also fails when its source dies. A source that is heard has reported the guest itself.
-    if vanished.is_empty() || !state.has_unheard_libvirt_host() {
+    if failed.is_empty() || !state.has_unheard_libvirt_host() {
         return Vec::new();
     }
-    register_as_missing(state, at, host, vanished)
+    register_as_missing(state, at, host, failed)
 }
 
-/// Drops the note that a guest is leaving its owner, because another host lists it.
-fn pair(state: &mut State, id: InstanceId, target: &HostId) {
-    let Some(guest) = state.instance(&id).filter(|guest| guest.owner != *target) else { return };
-    let source = guest.owner.clone();
-    if state.definitions_on(&source).is_some_and(|row| row.unpaired.leaving.contains(&id)) {
+/// Drops the note that a guest is leaving its owner, if the host that lists it is another one.
+fn pair(state: &mut State, id: InstanceId, lister: &HostId) {
+    if let Some(guest) = state.instance(&id)
+        && guest.owner != *lister
+        && state.may_have_left(guest)
+    {
+        let source = guest.owner.clone();
         state.edit_definitions(&source, |row| row.unpaired.leaving.retain(|leaving| *leaving != id));
     }
 }
@@ -102,10 +118,12 @@ pub(in crate::state) fn boot_ended(state: &mut State, at: LogIndex, host: &HostI
     let noted = row.unpaired.0.clone();
     state.edit_definitions(host, |row| row.unpaired = Added::default());
 
-    let may_have_left = |guest: &Instance| {
-        guest.owner == *host && guest.ha_enabled && guest.recovery.is_none() && guest.state == InstanceState::Running
+    let would_be_started = |guest: &Instance| {
+        let is_down_here = guest.state == InstanceState::Stopped && state.outage_of(guest.id).is_some();
+        let is_owed = guest.state.dies_with_its_owner() || is_down_here;
+        guest.owner == *host && guest.ha_enabled && guest.recovery.is_none() && is_owed
     };
-    let left = Vec::from_iter(noted.leaving.into_iter().filter(|id| state.instance(id).is_some_and(may_have_left)));
+    let left = Vec::from_iter(noted.leaving.into_iter().filter(|id| state.instance(id).is_some_and(would_be_started)));
     let arrivals = noted.arriving.keys().filter(|id| state.instance(id).is_none());
     // The boot's last inventory would raise a claim, and that starts a guest which no host of the cluster has.
     for id in Vec::from_iter(arrivals.chain(&left).copied()) {

@@ -5,12 +5,16 @@ use crate::added::Added;
 use crate::command::Verdict;
 use crate::definitions::DefinitionReport;
 use crate::desired::OutageCause;
-use crate::outcome::InstanceState::{Migrated, Moving, Running, Stopped};
+use crate::outcome::InstanceState::{Crashed, Migrated, Moving, Running, Stopped};
 
-fn report_leaving(rig: &mut Rig, guests: &[u8]) {
-    let leaving = Added(guests.iter().copied().map(instance).collect());
-    let report = DefinitionReport { leaving, ..DefinitionReport::default() };
+fn report(rig: &mut Rig, report: DefinitionReport) {
     rig.ok(Change::Definitions { host: host(1), boot: boot(1), report });
+}
+
+/// Has host1 report that its guest has been leaving for this many seconds.
+fn report_leaving(rig: &mut Rig, seconds: u64) {
+    let leaving = Added([(instance(1), Millis(seconds * 1000))].into());
+    report(rig, DefinitionReport { leaving, ..DefinitionReport::default() });
 }
 
 /// Returns the report of host2, with its own guest and one that is on its way in.
@@ -40,7 +44,7 @@ fn list_again(rig: &mut Rig, number: u8) {
 #[test]
 fn a_guest_that_was_leaving_for_an_unknown_host_starts_only_on_an_operators_word() {
     let mut rig = site();
-    report_leaving(&mut rig, &[1]);
+    report_leaving(&mut rig, 0);
     rig.fence(1);
     list_again(&mut rig, 2);
     list_again(&mut rig, 3);
@@ -55,7 +59,7 @@ fn a_guest_that_was_leaving_for_an_unknown_host_starts_only_on_an_operators_word
 fn such_a_guest_can_be_left_down_or_turn_up_on_a_host() {
     let lost = || {
         let mut rig = site();
-        report_leaving(&mut rig, &[1]);
+        report_leaving(&mut rig, 0);
         rig.fence(1);
         rig
     };
@@ -71,7 +75,7 @@ fn such_a_guest_can_be_left_down_or_turn_up_on_a_host() {
 #[test]
 fn such_a_guest_is_not_started_again_after_its_hosts_reboot() {
     let mut rig = site();
-    report_leaving(&mut rig, &[1]);
+    report_leaving(&mut rig, 0);
     desired::reboot_in_order(&mut rig, list(11, &[1], Stopped, &GuestDetails::default()));
     list_again(&mut rig, 2);
     list_again(&mut rig, 3);
@@ -81,17 +85,17 @@ fn such_a_guest_is_not_started_again_after_its_hosts_reboot() {
 #[test]
 fn a_guest_is_recovered_if_its_migration_had_failed_or_its_target_was_known() {
     let mut aborted = site();
-    report_leaving(&mut aborted, &[1]);
-    report_leaving(&mut aborted, &[]);
+    report_leaving(&mut aborted, 0);
+    report(&mut aborted, DefinitionReport { stayed: Added([instance(1)].into()), ..DefinitionReport::default() });
 
     let mut announced_first = site();
     send(&mut announced_first, 2, receiving(1));
-    report_leaving(&mut announced_first, &[1]);
+    report_leaving(&mut announced_first, 0);
     send(&mut announced_first, 2, running(2, &[2]));
-    report_leaving(&mut announced_first, &[1]);
+    report_leaving(&mut announced_first, 0);
 
     let mut announced_later = site();
-    report_leaving(&mut announced_later, &[1]);
+    report_leaving(&mut announced_later, 0);
     send(&mut announced_later, 2, receiving(1));
     send(&mut announced_later, 2, running(2, &[2]));
 
@@ -99,6 +103,37 @@ fn a_guest_is_recovered_if_its_migration_had_failed_or_its_target_was_known() {
         rig.fence(1);
         assert!(first(&rig).recovery.is_some());
     }
+}
+
+#[test]
+fn a_report_that_omits_a_leaving_guest_does_not_make_it_stay() {
+    let mut rig = site();
+    report_leaving(&mut rig, 0);
+    report(&mut rig, DefinitionReport::default());
+    rig.fence(1);
+    is_left_to_a_person(&rig, 1);
+}
+
+#[test]
+fn a_migration_that_outlasts_its_known_target_goes_to_an_unknown_one() {
+    let mut rig = site();
+    send(&mut rig, 2, receiving(1));
+    report_leaving(&mut rig, 5);
+    send(&mut rig, 2, running(2, &[2]));
+    report_leaving(&mut rig, 1);
+    rig.fence(1);
+    is_left_to_a_person(&rig, 1);
+}
+
+#[test]
+fn a_leaving_guest_that_crashes_is_neither_restarted_nor_recovered() {
+    let mut rig = site();
+    report_leaving(&mut rig, 0);
+    send(&mut rig, 1, list(1, &[1], Crashed, &GuestDetails::default()));
+    assert_eq!(rig.state.outage_of(instance(1)).unwrap().cause, OutageCause::LostInMigration);
+    assert!(!rig.state.awaits_start(first(&rig)));
+    rig.fence(1);
+    is_left_to_a_person(&rig, 1);
 }
 
 #[test]
@@ -122,7 +157,9 @@ fn a_new_guest_is_named_if_its_host_dies_while_it_starts_or_arrives() {
 
 #[test]
 fn a_new_guest_whose_arrival_fails_is_named_only_if_its_source_may_be_a_silent_host() {
-    for is_silent in [false, true] {
+    let mut with_a_definition = receiving(7);
+    with_a_definition.instances[1].state = Stopped;
+    for (is_silent, afterwards) in [(false, running(2, &[2])), (true, running(2, &[2])), (true, with_a_definition)] {
         let mut rig = site();
         for number in 1..=3 {
             rig.vote_all(number, Verdict::Alive { boot: boot(number) });
@@ -131,7 +168,7 @@ fn a_new_guest_whose_arrival_fails_is_named_only_if_its_source_may_be_a_silent_h
         if is_silent {
             rig.fence(1);
         }
-        send(&mut rig, 2, running(2, &[2]));
+        send(&mut rig, 2, afterwards);
         assert_eq!(rig.state.instance(&instance(7)).is_some(), is_silent);
         if is_silent {
             is_left_to_a_person(&rig, 7);
