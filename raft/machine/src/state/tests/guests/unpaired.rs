@@ -6,6 +6,7 @@ use crate::command::Verdict;
 use crate::definitions::DefinitionReport;
 use crate::desired::OutageCause;
 use crate::outcome::InstanceState::{Crashed, Migrated, Moving, Running, Stopped};
+use crate::time::Millis;
 
 fn report(rig: &mut Rig, report: DefinitionReport) {
     rig.ok(Change::Definitions { host: host(1), boot: boot(1), report });
