@@ -1,13 +1,23 @@
 //! Finds the guests that a migration is taking away, whoever has begun it. libvirt calls no hook on the source.
 
+use std::collections::BTreeMap;
 use std::ffi::{c_int, c_ulonglong};
 use std::ptr;
+use std::time::{Duration, Instant};
 
-use quorumfence_machine::{InstanceState, Millis};
+use quorumfence_machine::{InstanceId, InstanceState, Millis};
 use virt::domain::{Domain as Guest, DomainPausedReason, DomainStateReason};
 use virt::enumutil::Enum;
 use virt::error::Error;
 use virt::sys;
+
+use super::inventory::Reading;
+
+/// A guest that a migration keeps paused for this long is down. The switch of a live migration takes under a second.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+const LONG_PAUSE: &str = "a migration has kept it paused for more than 30 s; if 'virsh domjobinfo' shows no job and no \
+    other host runs it, continue with 'virsh resume'";
 
 /// Whether a migration is taking a guest away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,6 +28,34 @@ pub(super) enum Outgoing {
     Staying,
     /// libvirt has not said.
     Unknown,
+}
+
+/// The guests that outgoing migrations keep paused, each with the time at which that was first seen.
+///
+/// libvirt never ends such a pause if the migration's client has died, because the target may run the guest.
+#[derive(Debug, Default)]
+pub(super) struct Pauses(BTreeMap<InstanceId, Instant>);
+
+impl Pauses {
+    /// Marks a guest that has been paused for too long. `has_run` says that it was running in its last reading.
+    pub(super) fn mark(&mut self, guest: &Guest, reading: &mut Reading, has_run: bool) {
+        let id = reading.domain.instance;
+        let for_migration = DomainStateReason::Paused(DomainPausedReason::Migration.into()).into();
+        let is_paused = reading.domain.state == InstanceState::Moving
+            && guest.state().is_ok_and(|(_, reason)| reason == for_migration);
+        // A target is paused for the same reason.
+        let is_source = has_run || matches!(reading.outgoing, Outgoing::Leaving(_)) || self.0.contains_key(&id);
+        if !is_paused || !is_source {
+            self.0.remove(&id);
+        } else if self.0.entry(id).or_insert_with(Instant::now).elapsed() >= PAUSE_MAX {
+            *reading.domain.details.stall = LONG_PAUSE.into();
+        }
+    }
+
+    /// Forgets the guests that libvirt no longer lists.
+    pub(super) fn retain(&mut self, is_listed: impl Fn(&InstanceId) -> bool) {
+        self.0.retain(|id, _| is_listed(id));
+    }
 }
 
 /// Asks libvirt about a guest. Like any job, this may wait for the guest's lock.

@@ -19,6 +19,7 @@ use virt::sys;
 
 use super::events::EventState;
 use super::inventory::{self, Reading};
+use super::outgoing::Pauses;
 use super::records::RecordReader;
 use super::session::{ConnectionManager, Fault};
 use super::state::state;
@@ -43,6 +44,7 @@ pub(super) struct GuestReader {
     shared: Arc<Shared>,
     /// Each guest's last reading, with the number of its process.
     last: Mutex<BTreeMap<InstanceId, (Option<u32>, Reading)>>,
+    pauses: Mutex<Pauses>,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,7 @@ impl GuestReader {
         Self {
             shared: Arc::new(Shared { link, records, tags, events, in_progress: Mutex::default() }),
             last: Mutex::default(),
+            pauses: Mutex::default(),
         }
     }
 
@@ -97,8 +100,15 @@ impl GuestReader {
                     last.extend(earlier.get(id).map(|kept| (*id, kept.clone())));
                 }
             }
+            if let Some(Ok(reading)) = readings.get_mut(id) {
+                let has_run = earlier.get(id).is_some_and(|(process, before)| {
+                    *process == guest.id() && before.domain.state == InstanceState::Running
+                });
+                lock(&self.pauses).mark(guest, reading, has_run);
+            }
         }
         *lock(&self.last) = last;
+        lock(&self.pauses).retain(|id| guests.contains_key(id));
         self.shared.tags.iter().for_each(|tags| tags.forget_all_but(|id| guests.contains_key(id)));
         Ok(readings)
     }
