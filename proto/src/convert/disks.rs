@@ -118,6 +118,8 @@ impl From<HostDefinitions> for pb::HostDefinitions {
             }),
         };
         let UnpairedMigrations { leaving, arriving } = unpaired.0;
+        let sighting =
+            |(id, LogIndex(at)): (InstanceId, _)| pb::host_definitions::Sighting { instance: id.0.into(), at };
         let arrival = |(id, name): (InstanceId, String)| pb::host_definitions::Arrival { instance: id.0.into(), name };
         Self {
             host: host.into(),
@@ -126,7 +128,7 @@ impl From<HostDefinitions> for pb::HostDefinitions {
             second_copies: bytes_of(second_copies.0),
             reboot_drain: reboot_drain.0.map(|at| at.0),
             ended_boots: ended_boots.0.into_iter().map(Into::into).collect(),
-            unpaired_leaving: bytes_of(leaving),
+            unpaired_leaving: leaving.into_iter().map(sighting).collect(),
             unpaired_arriving: arriving.into_iter().map(arrival).collect(),
         }
     }
@@ -148,6 +150,8 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
                 Departure { order, recorded, earlier_paths, may_be_start: row.may_be_start, comparison },
             ))
         })?;
+        let leaving =
+            each(message.unpaired_leaving, "unpaired_leaving", |row| Ok((instance(row.instance)?, LogIndex(row.at))))?;
         let arriving =
             each(message.unpaired_arriving, "unpaired_arriving", |row| Ok((instance(row.instance)?, row.name)))?;
         Ok(Self {
@@ -158,7 +162,7 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
             reboot_drain: Added(message.reboot_drain.map(LogIndex)),
             ended_boots: Added(list(message.ended_boots, "ended_boots")?),
             unpaired: Added(UnpairedMigrations {
-                leaving: ids(message.unpaired_leaving, "unpaired_leaving")?,
+                leaving: sorted_map(leaving, "unpaired_leaving")?,
                 arriving: sorted_map(arriving, "unpaired_arriving")?,
             }),
         })

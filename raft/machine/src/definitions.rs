@@ -121,8 +121,8 @@ pub struct HostDefinitions {
 /// The guests of one host that are in a migration whose other end the log does not know.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct UnpairedMigrations {
-    /// Its protected guests that were seen leaving for an unknown host, and were not seen to stay.
-    pub leaving: BTreeSet<InstanceId>,
+    /// Its protected guests that were seen leaving for an unknown host, each with the entry of the last sighting.
+    pub leaving: BTreeMap<InstanceId, LogIndex>,
     /// The names of the tagged guests that are arriving and not registered. libvirt lists a start like an arrival.
     pub arriving: BTreeMap<InstanceId, String>,
 }

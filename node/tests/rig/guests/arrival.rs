@@ -1,7 +1,9 @@
 //! A guest that arrives by live migration keeps its disks and its TPM, whatever definition its new host has.
 
+use std::time::Duration;
+
 use super::crash::{is_restarted, kill};
-use crate::site::{PROGRAM, Site, TPM, disk, guest, has, until};
+use crate::site::{PROGRAM, Site, TPM, disk, guest, has, until, until_within};
 
 /// Cuts a host's agent off from the controllers. The host still answers pings, so it is not fenced.
 const CUT_OFF: &str =
@@ -146,7 +148,12 @@ fn with_a_leaving_guest(options: &str) -> Site {
     site.wait_for_table(1, "web");
     // With the override, host2 takes the guest as a host outside the cluster would.
     site.sh(2, &format!("{CUT_OFF}; {PROGRAM} agent guard allow web"));
-    // The guest's memory does not get through yet.
+    begin_slow_migration(&site, options);
+    site
+}
+
+/// Begins to migrate `web` from host1 to host2. Its memory does not get through until the table `slow` is deleted.
+fn begin_slow_migration(site: &Site, options: &str) {
     site.sh(
         2,
         "nft 'add table inet slow; add chain inet slow in { type filter hook input priority 0; }
@@ -158,7 +165,6 @@ fn with_a_leaving_guest(options: &str) -> Site {
     until(|| site.sh(2, "virsh domstate web --reason || true"), |state| state.contains("paused (migrating)"));
     // The inventory that brings this guest into the log also finds the migration.
     site.start(1, "other", &guest("other", ""));
-    site
 }
 
 #[test]
@@ -172,6 +178,45 @@ fn a_guest_that_is_paused_for_such_a_migration_is_not_recovered_after_its_agents
     site.runs_on("third", &[3]);
     site.says("status", "web is down: host1 last reported it in the middle of a migration");
     assert!(!site.sh(3, "virsh list --all --name").contains("web"));
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_a_migration_keeps_paused_is_down_until_it_runs_again() {
+    let site = with_a_leaving_guest("");
+    site.sh(2, "nft delete table inet cut");
+    until_within(
+        Duration::from_secs(120),
+        || site.attempt("status --check"),
+        |(code, said)| *code == 4 && said.contains("a migration has kept it paused"),
+    );
+    site.sh(1, "virsh domjobabort web");
+    site.sh(2, "nft delete table inet slow");
+    site.turns_green();
+    site.runs_on("web", &[1]);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_has_left_for_an_unknown_host_needs_a_person_at_once() {
+    let site = with_a_leaving_guest("--live");
+    site.sh(2, "nft delete table inet slow");
+    site.says("status", "it left host1 by live migration");
+    has(&site.attempt("status").1, "also on hosts outside the cluster");
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_is_recovered_if_its_source_dies_during_a_migration_to_a_host_that_is_heard() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.wait_for_table(1, "web");
+    begin_slow_migration(&site, "--live");
+    // This one takes the log past the inventory with which host2 answers that sighting.
+    site.start(2, "third", &guest("third", ""));
+    site.kill(1);
+    site.sh(2, "virsh destroy web || true");
+    site.runs_on("web", &[2, 3]);
 }
 
 #[test]

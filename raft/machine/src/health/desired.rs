@@ -13,7 +13,7 @@ use crate::policy::reconciler::{NextStep, next_step, servers};
 use crate::state::desired::{GIVE_UP_AFTER, StartHold};
 use crate::state::guest::disks::name_on_host;
 use crate::state::guest::migration::offline::offline_obstacle;
-use crate::state::{Cluster, Host, Instance, RecoveryStage, State, awaited_host};
+use crate::state::{Cluster, Host, Instance, RecoveryStage, State, awaited_host, may_run_on};
 use crate::time::{ClusterTime, Millis, WallMillis, span};
 
 /// A guest's operating system has shut down within this time, or has ignored the request.
@@ -85,6 +85,10 @@ impl State {
                 format!(
                     "it goes on when the fault is repaired; 'quorumfence host show {host}' says whether it is recovered before"
                 )
+            }
+            NextStep::Person if matches!(outage.cause, OutageCause::MigratedAway | OutageCause::LostInMigration) => {
+                "a person looks for it on other hosts, and then runs 'quorumfence instance start', 'stop' or 'forget'"
+                    .into()
             }
             NextStep::Person => "a person runs 'quorumfence instance start' or 'quorumfence instance stop'".into(),
             NextStep::Wait(StartHold::Owner) => {
@@ -165,10 +169,13 @@ impl State {
             ),
             OutageCause::SavedOnLostHost => format!("somebody had saved it when {host} failed or rebooted"),
             OutageCause::MigratedAway => format!("it left {host} by live migration, and no host reports it"),
-            OutageCause::LostInMigration => format!(
-                "{host} last reported it in the middle of a migration or a start, so it may be running on a host that the \
-                 cluster does not hear"
-            ),
+            OutageCause::LostInMigration => {
+                let whereabouts = match may_run_on(self, guest.id).next() {
+                    Some(other) => format!("and {} last reported an unfinished copy of it", other.id),
+                    None => "so it may be running on a host that the cluster does not hear".into(),
+                };
+                format!("{host} last reported it in the middle of a migration or a start, {whereabouts}")
+            }
             OutageCause::LostDefinition => format!("{host} has booted without its definition"),
             OutageCause::Unconfirmed => "its disks have not been confirmed since the restore".into(),
             OutageCause::Unexplained
@@ -278,7 +285,7 @@ fn describe_recovery(state: &State, guest: &Instance, clock: ClusterTime) -> (St
 pub(super) fn advise(state: &State, finding: Finding, guest: &Instance, outage: &GuestOutage) -> Finding {
     let [start, stop, show] = [Op::StartGuest.plain(), Op::StopGuest.plain(), Op::ShowGuest.plain()];
     match next_step(state, guest, outage, state.clock()) {
-        NextStep::Person | NextStep::Park => advise_person(finding, outage.cause),
+        NextStep::Person | NextStep::Park => advise_person(state, finding, guest, outage.cause),
         NextStep::Wait(StartHold::Disarmed) if state.cluster().is_some_and(|cluster| !cluster.armed) => finding.advise(
             "The cluster is disarmed, so it restarts nothing. Run {}, or {} for this guest alone. To leave it down, run {}.",
             [Op::Arm.with("--reason outage"), start, stop],
@@ -300,13 +307,17 @@ pub(super) fn advise(state: &State, finding: Finding, guest: &Instance, outage: 
     }
 }
 
-fn advise_person(finding: Finding, cause: OutageCause) -> Finding {
+fn advise_person(state: &State, finding: Finding, guest: &Instance, cause: OutageCause) -> Finding {
     let [start, stop] = [Op::StartGuest.plain(), Op::StopGuest.plain()];
-    if cause == OutageCause::MigratedAway {
+    let is_listed = may_run_on(state, guest.id).next().is_some();
+    if cause == OutageCause::MigratedAway && (is_listed || !state.may_have_left(guest)) {
+        // Its target may be about to report it.
         let advice =
             "Look for it with 'virsh list' on the other hosts. If it runs nowhere, run {}, or {} to leave it down.";
         finding.advise(advice, [start, stop]).after(UNKNOWN_GRACE)
-    } else if cause == OutageCause::LostInMigration {
+    } else if cause == OutageCause::LostInMigration && is_listed {
+        finding.advise("If that copy is still unfinished, end it there with 'virsh destroy {id}', and run {}.", [start])
+    } else if matches!(cause, OutageCause::MigratedAway | OutageCause::LostInMigration) {
         let advice = "Look for it with 'virsh list', also on hosts outside the cluster. If it runs nowhere, run {}, or {} to \
                       leave it down. If it has left the cluster, run {}.";
         finding.advise(advice, [start, stop, Op::ForgetGuest.plain()])

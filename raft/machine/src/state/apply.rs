@@ -179,7 +179,7 @@ fn dispatch(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::Placement(change) => placement::change(state, at, change),
         Change::Definitions { host, boot, report } => {
             let was_rebooting = state.is_rebooting(host);
-            let (reply, mut events) = guest::leftovers::store_report(state, host, *boot, report)?;
+            let (reply, mut events) = guest::leftovers::store_report(state, at, host, *boot, report)?;
             events.extend(placement::reboot::follow_report(state, at, host, was_rebooting));
             Ok((reply, events))
         }

@@ -56,7 +56,7 @@ impl fmt::Display for OutageCause {
             Self::SavedOnLostHost => "somebody had saved it when its host failed or rebooted",
             Self::Unexplained => "it has ended, and nothing says why",
             Self::MigratedAway => "it left by live migration, and no host reports it",
-            Self::LostInMigration => "it was lost in the middle of a migration or a start, and no host reports it",
+            Self::LostInMigration => "it was lost in the middle of a migration or a start",
             Self::LostDefinition => "its host has booted without its definition",
             Self::Unconfirmed => "its disks have not been confirmed since the restore",
         })

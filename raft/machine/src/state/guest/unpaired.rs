@@ -5,7 +5,7 @@
 //!
 //! | the host has reported | this is noted until |
 //! | --- | --- |
-//! | that its protected guest is leaving | another host lists the guest, or the host reports that it has stayed |
+//! | that its protected guest is leaving | another host lists the guest in a later inventory, or the host reports that it has stayed |
 //! | a tagged guest that is not registered, as starting or arriving | the guest is registered, or no longer listed so |
 //!
 //! Invariant: a guest that is noted when its host's boot ends is neither started nor forgotten. It counts as migrated
@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::added::Added;
-use crate::command::{AgentReport, InstanceReport};
+use crate::command::{AgentReport, InstanceReport, postdates};
 use crate::definitions::DefinitionReport;
 use crate::event::Event;
 use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::InstanceState;
-use crate::state::{Instance, State, desired, instance, may_run_on};
+use crate::state::{Instance, State, desired, instance};
 use crate::token::LogIndex;
 
 impl State {
@@ -36,20 +36,19 @@ impl State {
     }
 
     /// Returns whether a guest may have left its owner for a host of which the log knows nothing.
-    pub(in crate::state) fn may_have_left(&self, guest: &Instance) -> bool {
-        self.definitions_on(&guest.owner).is_some_and(|row| row.unpaired.leaving.contains(&guest.id))
+    pub(crate) fn may_have_left(&self, guest: &Instance) -> bool {
+        self.seen_leaving_at(guest).is_some()
+    }
+
+    /// Returns the entry that a host's inventory must postdate to show that the host is such a guest's target.
+    pub(in crate::state) fn seen_leaving_at(&self, guest: &Instance) -> Option<LogIndex> {
+        self.definitions_on(&guest.owner)?.unpaired.leaving.get(&guest.id).copied()
     }
 
     fn unregistered_arrivals(&self, report: &AgentReport) -> BTreeMap<InstanceId, String> {
         let moving = report.instances.iter().filter(|listed| listed.state == InstanceState::Moving);
         let unregistered = moving.filter(|listed| listed.ha_enabled && self.instance(&listed.id).is_none());
         unregistered.map(|listed| (listed.id, listed.name.clone())).collect()
-    }
-
-    /// Returns whether a guest that leaves a host goes to one of which the log knows nothing.
-    fn has_unknown_target(&self, guest: &Instance, source: &HostId) -> bool {
-        let is_listed_elsewhere = may_run_on(self, guest.id).any(|host| host.id != *source);
-        guest.owner == *source && guest.migration().is_none() && !is_listed_elsewhere
     }
 
     /// Returns whether some host may have guests that it cannot report.
@@ -59,16 +58,17 @@ impl State {
 }
 
 /// Takes the guests that a host reports as leaving. This must come before that report replaces the last one.
-pub(super) fn note_leaving(state: &mut State, host: &HostId, report: &DefinitionReport) {
+pub(super) fn note_leaving(state: &mut State, at: LogIndex, host: &HostId, report: &DefinitionReport) {
     let known = state.definitions_on(host);
+    let own_guest = |id: &InstanceId| state.instance(id).filter(|guest| guest.owner == *host);
     let mut noted = known.map(|row| row.unpaired.leaving.clone()).unwrap_or_default();
-    noted.retain(|id| !report.stayed.contains(id) && state.instance(id).is_some_and(|guest| guest.owner == *host));
+    noted.retain(|id, _| own_guest(id).is_some() && !report.stayed.contains(id));
     for (id, elapsed) in report.leaving.iter() {
-        // Each sighting is judged, since it may be of a later migration to another host. An old one is not judged again:
-        // a target stops listing the guest when the source dies.
+        // A host that lists the guest already may have it from an earlier migration, so each sighting is noted.
         let is_new = known.is_none_or(|row| row.report.leaving.get(id) != Some(elapsed));
-        if is_new && state.instance(id).is_some_and(|guest| state.has_unknown_target(guest, host)) {
-            noted.insert(*id);
+        let is_moved_by_hand = own_guest(id).is_some_and(|guest| guest.migration().is_none());
+        if is_new && is_moved_by_hand {
+            noted.insert(*id, at);
         }
     }
     state.edit_definitions(host, |row| row.unpaired.leaving = noted);
@@ -82,7 +82,7 @@ pub(in crate::state) fn follow_inventory(
     report: &AgentReport,
 ) -> Vec<Event> {
     for listed in report.instances.iter().filter(|listed| listed.state.is_here()) {
-        pair(state, listed.id, host);
+        pair(state, listed, host, report.as_of);
     }
     if !state.has_news_of_arrivals(host, report) {
         return Vec::new();
@@ -101,14 +101,14 @@ pub(in crate::state) fn follow_inventory(
     register_as_missing(state, at, host, failed)
 }
 
-/// Drops the note that a guest is leaving its owner, if the host that lists it is another one.
-fn pair(state: &mut State, id: InstanceId, lister: &HostId) {
-    if let Some(guest) = state.instance(&id)
-        && guest.owner != *lister
-        && state.may_have_left(guest)
-    {
+/// Drops the note that a guest is leaving its owner, if another host runs it or has listed it since.
+fn pair(state: &mut State, listed: &InstanceReport, lister: &HostId, as_of: Option<LogIndex>) {
+    let Some(guest) = state.instance(&listed.id) else { return };
+    let Some(sighting) = state.seen_leaving_at(guest) else { return };
+    let has_it = listed.state == InstanceState::Running || postdates(as_of, sighting);
+    if has_it && guest.owner != *lister {
         let source = guest.owner.clone();
-        state.edit_definitions(&source, |row| row.unpaired.leaving.retain(|leaving| *leaving != id));
+        state.edit_definitions(&source, |row| row.unpaired.leaving.retain(|id, _| *id != listed.id));
     }
 }
 
@@ -123,7 +123,7 @@ pub(in crate::state) fn boot_ended(state: &mut State, at: LogIndex, host: &HostI
         let is_owed = guest.state.dies_with_its_owner() || is_down_here;
         guest.owner == *host && guest.ha_enabled && guest.recovery.is_none() && is_owed
     };
-    let left = Vec::from_iter(noted.leaving.into_iter().filter(|id| state.instance(id).is_some_and(would_be_started)));
+    let left = Vec::from_iter(noted.leaving.into_keys().filter(|id| state.instance(id).is_some_and(would_be_started)));
     let arrivals = noted.arriving.keys().filter(|id| state.instance(id).is_none());
     // The boot's last inventory would raise a claim, and that starts a guest which no host of the cluster has.
     for id in Vec::from_iter(arrivals.chain(&left).copied()) {

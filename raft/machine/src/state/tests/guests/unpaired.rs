@@ -92,6 +92,7 @@ fn a_guest_is_recovered_if_its_migration_had_failed_or_its_target_was_known() {
     let mut announced_first = site();
     send(&mut announced_first, 2, receiving(1));
     report_leaving(&mut announced_first, 0);
+    send(&mut announced_first, 2, receiving(1));
     send(&mut announced_first, 2, running(2, &[2]));
     report_leaving(&mut announced_first, 0);
 
@@ -118,11 +119,26 @@ fn a_report_that_omits_a_leaving_guest_does_not_make_it_stay() {
 #[test]
 fn a_migration_that_outlasts_its_known_target_goes_to_an_unknown_one() {
     let mut rig = site();
-    send(&mut rig, 2, receiving(1));
     report_leaving(&mut rig, 5);
+    send(&mut rig, 2, receiving(1));
     send(&mut rig, 2, running(2, &[2]));
     report_leaving(&mut rig, 1);
     rig.fence(1);
+    is_left_to_a_person(&rig, 1);
+}
+
+#[test]
+fn a_silent_host_that_lists_a_guest_from_an_earlier_migration_is_not_its_target() {
+    let mut rig = site();
+    send(&mut rig, 2, receiving(1));
+    report_leaving(&mut rig, 0);
+    rig.fence(1);
+    is_left_to_a_person(&rig, 1);
+    let why = &rig.state.guest_problems()[0].text;
+    assert!(why.contains("host2 last reported an unfinished copy of it"), "{why}");
+
+    list_again(&mut rig, 2);
+    list_again(&mut rig, 3);
     is_left_to_a_person(&rig, 1);
 }
 
