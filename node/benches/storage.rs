@@ -35,7 +35,7 @@ use quorumfence_node_server::config::Profile;
 use self::counting_bmc::CountingBmc;
 use self::emulated_host::EmulatedHost;
 use self::reacting_site::BridgedGuest;
-use self::servers::{CEPH_PORTS, IMAGES, NfsServer, emulate, is_emulated};
+use self::servers::{CEPH_PORTS, IMAGES, NfsServer, emulate, is_emulated, own_clock};
 use self::site::{PROGRAM, Site};
 use self::writer::{file_disk, raw_disk, writer};
 
@@ -124,7 +124,8 @@ fn measure(storage: &str, failure: &str) -> f64 {
     if storage != "nfs4" {
         return recover(storage, failure);
     }
-    let said = emulate(&format!("1 {storage} {failure}"), &[]);
+    // On the real clock, the figure would be that of the emulation.
+    let said = emulate(&format!("1 {storage} {failure}"), &own_clock());
     said.lines().find_map(|line| line.strip_prefix("seconds ")).unwrap().trim().parse().unwrap()
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::partial::lose_file_system;
-use super::servers::{IMAGES, NfsServer, emulate_this_test, is_emulated};
+use super::servers::{IMAGES, NfsServer, emulate_this_test, is_emulated, own_clock};
 use crate::site::{Site, until_within};
 use crate::writer::{file_disk, sh};
 
@@ -13,7 +13,7 @@ use crate::writer::{file_disk, sh};
 /// load makes its elections and calls time out. On this clock, a slow or busy machine only makes the test last longer.
 /// The emulated machine then has one CPU, because it does not finish booting with two.
 pub(super) fn emulate_on_its_own_clock() {
-    emulate_this_test(&["-icount", "shift=0", "-smp", "1"].map(String::from));
+    emulate_this_test(&own_clock());
 }
 
 fn mount_default_nfs(site: &Site) {

@@ -178,6 +178,11 @@ pub(crate) fn emulate(arguments: &str, qemu: &[String]) -> String {
     said
 }
 
+/// Returns QEMU's options for a machine whose clock advances by a nanosecond with each instruction.
+pub(crate) fn own_clock() -> [String; 4] {
+    ["-icount", "shift=0", "-smp", "1"].map(String::from)
+}
+
 /// Runs the calling test in the emulated machine.
 pub(crate) fn emulate_this_test(qemu: &[String]) {
     let arguments = format!("--ignored --exact {} --nocapture", std::thread::current().name().unwrap());
