@@ -212,7 +212,7 @@ fn a_guest_is_recovered_if_its_source_dies_during_a_migration_to_a_host_that_is_
     site.start(1, "web", &guest("web", ""));
     site.wait_for_table(1, "web");
     begin_slow_migration(&site, "--live");
-    // This one takes the log past the inventory with which host2 answers that sighting.
+    // The inventory that brings this guest into the log also shows that host2 is the target of the migration.
     site.start(2, "third", &guest("third", ""));
     site.kill(1);
     site.sh(2, "virsh destroy web || true");
