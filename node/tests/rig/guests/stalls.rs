@@ -63,9 +63,8 @@ fn a_heartbeat_without_a_channel_or_without_a_first_answer_is_shown_as_not_watch
     until_within(DETECTED, said, |said| said.contains("its QEMU guest agent does not answer the heartbeat"));
 }
 
-#[test]
-#[ignore = "needs root, libvirt and QEMU"]
-fn a_guest_whose_source_dies_in_post_copy_is_recovered_and_the_source_is_admitted_again() {
+/// Returns a site on which `db` runs on host2, while its memory slowly follows from host1.
+fn in_post_copy() -> Site {
     let site = connected(Site::armed());
     site.start(1, "db", &linux(&site, "db", 1, ""));
     wait_for_agent(&site, "db");
@@ -73,6 +72,27 @@ fn a_guest_whose_source_dies_in_post_copy_is_recovered_and_the_source_is_admitte
     site.sh(1, &format!("virsh migrate --live --p2p --unsafe {slowly} db qemu+tcp://host2/system >/dev/null 2>&1 &"));
     until(|| site.sh(1, "virsh migrate-postcopy db 2>&1 || true"), |said| !said.contains("error"));
     until(|| site.sh(2, "virsh domstate db --reason || true"), |said| said.contains("running (post-copy)"));
+    site
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_whose_memory_stops_following_in_post_copy_is_down_until_it_follows_again() {
+    let site = in_post_copy();
+    site.sh(
+        2,
+        "nft 'add table inet cut; add chain inet cut in { type filter hook input priority 0; }
+        add rule inet cut in tcp dport 49152-49215 drop'",
+    );
+    fails_the_check(&site, "its post-copy migration has sent no memory");
+    site.sh(2, "nft delete table inet cut");
+    until_within(DETECTED, || site.attempt("status --check"), |(code, _)| *code == 0);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_whose_source_dies_in_post_copy_is_recovered_and_the_source_is_admitted_again() {
+    let site = in_post_copy();
     let incomplete = qemu(&site, 2, "db");
     site.kill(1);
     let host = site.runs_on("db", &[2, 3]);
@@ -85,13 +105,7 @@ fn a_guest_whose_source_dies_in_post_copy_is_recovered_and_the_source_is_admitte
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_whose_target_dies_in_post_copy_is_down_until_the_advice_is_followed() {
-    let site = connected(Site::armed());
-    site.start(1, "db", &linux(&site, "db", 1, ""));
-    wait_for_agent(&site, "db");
-    let slowly = "--bandwidth 1 --postcopy --postcopy-bandwidth 1";
-    site.sh(1, &format!("virsh migrate --live --p2p --unsafe {slowly} db qemu+tcp://host2/system >/dev/null 2>&1 &"));
-    until(|| site.sh(1, "virsh migrate-postcopy db 2>&1 || true"), |said| !said.contains("error"));
-    until(|| site.sh(2, "virsh domstate db --reason || true"), |said| said.contains("running (post-copy)"));
+    let site = in_post_copy();
     site.sh(2, &format!("kill -KILL {}", qemu(&site, 2, "db")));
     until(
         || site.attempt("status --check"),

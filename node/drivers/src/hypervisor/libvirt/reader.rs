@@ -101,10 +101,7 @@ impl GuestReader {
                 }
             }
             if let Some(Ok(reading)) = readings.get_mut(id) {
-                let has_run = earlier.get(id).is_some_and(|(process, before)| {
-                    *process == guest.id() && before.domain.state == InstanceState::Running
-                });
-                lock(&self.pauses).mark(guest, reading, has_run);
+                lock(&self.pauses).mark(guest, reading);
             }
         }
         *lock(&self.last) = last;

@@ -154,7 +154,7 @@ fn outgoing_migrations(readings: &[Reading]) -> DefinitionReport {
     for reading in readings {
         let id = reading.domain.instance;
         match reading.outgoing {
-            Outgoing::Leaving(elapsed) => report.leaving.extend([(id, elapsed)]),
+            Outgoing::Leaving(job) => report.leaving.extend([(id, job.elapsed)]),
             Outgoing::Staying => report.stayed.extend([id]),
             Outgoing::Unknown => {}
         }
