@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use quorumfence_machine::definitions::{
     Comparison, DefinitionOptions, DefinitionReport, Departure, HostDefinitions, RecordedDisks, SegmentDefinitions,
-    SnapshotRecords, UnpairedMigrations,
+    Sighting, SnapshotRecords, UnpairedMigrations,
 };
 use quorumfence_machine::{
-    Added, BootId, Change, DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks, InstanceId, LogIndex,
-    Millis, Token,
+    Added, BootId, Change, ClusterTime, DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks,
+    InstanceId, LogIndex, Millis, Token,
 };
 
 use super::guest::ids;
@@ -117,9 +117,16 @@ impl From<HostDefinitions> for pb::HostDefinitions {
                 Comparison::Differs(disks) => Wire::Differs(disks.into()),
             }),
         };
-        let UnpairedMigrations { leaving, arriving } = unpaired.0;
-        let sighting =
-            |(id, LogIndex(at)): (InstanceId, _)| pb::host_definitions::Sighting { instance: id.0.into(), at };
+        let UnpairedMigrations { leaving, admitted, arriving } = unpaired.0;
+        let sighting = |(id, Sighting { at, began }): (InstanceId, _)| pb::host_definitions::Sighting {
+            instance: id.0.into(),
+            at: at.0,
+            began_ms: began.0,
+        };
+        let admission = |(id, ClusterTime(clock_ms)): (InstanceId, _)| pb::host_definitions::Admission {
+            instance: id.0.into(),
+            clock_ms,
+        };
         let arrival = |(id, name): (InstanceId, String)| pb::host_definitions::Arrival { instance: id.0.into(), name };
         Self {
             host: host.into(),
@@ -130,6 +137,7 @@ impl From<HostDefinitions> for pb::HostDefinitions {
             ended_boots: ended_boots.0.into_iter().map(Into::into).collect(),
             unpaired_leaving: leaving.into_iter().map(sighting).collect(),
             unpaired_arriving: arriving.into_iter().map(arrival).collect(),
+            admitted_copies: admitted.into_iter().map(admission).collect(),
         }
     }
 }
@@ -150,8 +158,12 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
                 Departure { order, recorded, earlier_paths, may_be_start: row.may_be_start, comparison },
             ))
         })?;
-        let leaving =
-            each(message.unpaired_leaving, "unpaired_leaving", |row| Ok((instance(row.instance)?, LogIndex(row.at))))?;
+        let leaving = each(message.unpaired_leaving, "unpaired_leaving", |row| {
+            Ok((instance(row.instance)?, Sighting { at: LogIndex(row.at), began: ClusterTime(row.began_ms) }))
+        })?;
+        let admitted = each(message.admitted_copies, "admitted_copies", |row| {
+            Ok((instance(row.instance)?, ClusterTime(row.clock_ms)))
+        })?;
         let arriving =
             each(message.unpaired_arriving, "unpaired_arriving", |row| Ok((instance(row.instance)?, row.name)))?;
         Ok(Self {
@@ -163,6 +175,7 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
             ended_boots: Added(list(message.ended_boots, "ended_boots")?),
             unpaired: Added(UnpairedMigrations {
                 leaving: sorted_map(leaving, "unpaired_leaving")?,
+                admitted: sorted_map(admitted, "admitted_copies")?,
                 arriving: sorted_map(arriving, "unpaired_arriving")?,
             }),
         })

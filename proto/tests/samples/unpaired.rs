@@ -1,7 +1,7 @@
 //! Samples of migrations of which the log knows only one end, which cluster version 7 adds.
 
-use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions, UnpairedMigrations};
-use quorumfence_machine::{Added, InstanceId, LogIndex, Millis, Record};
+use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions, Sighting, UnpairedMigrations};
+use quorumfence_machine::{Added, ClusterTime, InstanceId, LogIndex, Millis, Record};
 
 use super::host;
 
@@ -19,6 +19,10 @@ pub(super) fn records() -> [Record; 1] {
         second_copies: Added::default(),
         reboot_drain: Added::default(),
         ended_boots: Added::default(),
-        unpaired: Added(UnpairedMigrations { leaving: [(leaving, LogIndex(40))].into(), arriving }),
+        unpaired: Added(UnpairedMigrations {
+            leaving: [(leaving, Sighting { at: LogIndex(40), began: ClusterTime(7000) })].into(),
+            admitted: [(InstanceId([4; 16]), ClusterTime(8000))].into(),
+            arriving,
+        }),
     })]
 }

@@ -148,23 +148,50 @@ fn with_a_leaving_guest(options: &str) -> Site {
     site.wait_for_table(1, "web");
     // With the override, host2 takes the guest as a host outside the cluster would.
     site.sh(2, &format!("{CUT_OFF}; {PROGRAM} agent guard allow web"));
-    begin_slow_migration(&site, options);
+    begin_slow_migration(&site, 2, options, "other");
     site
 }
 
-/// Begins to migrate `web` from host1 to host2. Its memory does not get through until the table `slow` is deleted.
-fn begin_slow_migration(site: &Site, options: &str) {
+/// Begins to migrate `web` from host1, and returns the client's process id. The guest's memory does not get through
+/// until the table `slow` is deleted. Starting the guest `marker` makes sure that the log has heard of the migration.
+fn begin_slow_migration(site: &Site, to: u8, options: &str, marker: &str) -> String {
     site.sh(
-        2,
+        to,
         "nft 'add table inet slow; add chain inet slow in { type filter hook input priority 0; }
         add rule inet slow in tcp dport 49152-49215 meta length > 1000 drop'",
     );
-    let uri = site.host(2).libvirt_uri();
-    let address = site.host(2).address();
-    site.sh(1, &format!("virsh migrate {options} web '{uri}' tcp://{address} >/dev/null 2>&1 &"));
-    until(|| site.sh(2, "virsh domstate web --reason || true"), |state| state.contains("paused (migrating)"));
-    // The inventory that brings this guest into the log also finds the migration.
-    site.start(1, "other", &guest("other", ""));
+    let uri = site.host(to).libvirt_uri();
+    let address = site.host(to).address();
+    let client = site.sh(1, &format!("virsh migrate {options} web '{uri}' tcp://{address} >/dev/null 2>&1 & echo $!"));
+    until(|| site.sh(to, "virsh domstate web --reason || true"), |state| state.contains("paused (migrating)"));
+    site.start(1, marker, &guest(marker, ""));
+    client.trim().into()
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn the_copy_that_an_aborted_migration_has_left_does_not_pass_for_the_target_of_the_next() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.wait_for_table(1, "web");
+    site.sh(3, &format!("{CUT_OFF}; {PROGRAM} agent guard allow web"));
+    let client = begin_slow_migration(&site, 2, "--live", "other");
+    // Only the client would tell host2 of the abort. libvirt gives it up after 30 s.
+    site.sh(1, &format!("kill -STOP {client}; virsh domjobabort web; sleep 6"));
+    begin_slow_migration(&site, 3, "--live", "third");
+    site.sh(1, CUT_OFF);
+    site.start(2, "fourth", &guest("fourth", ""));
+    has(&site.sh(2, "virsh domstate web --reason"), "paused (migrating)");
+
+    site.sh(1, &format!("kill -KILL {client}"));
+    site.sh(3, "nft delete table inet slow");
+    until(|| site.sh(3, "virsh domstate web --reason"), |state| state.contains("running (migrated)"));
+    site.kill(1);
+    site.runs_on("other", &[2]);
+    site.says("status", "web is down: host1 last reported it in the middle of a migration");
+    assert!(!site.sh(2, "virsh list --name").contains("web"));
+    site.sh(3, "nft delete table inet cut");
+    site.runs_on("web", &[3]);
 }
 
 #[test]
@@ -188,7 +215,7 @@ fn a_guest_that_a_migration_keeps_paused_is_down_until_it_runs_again() {
     until_within(
         Duration::from_secs(120),
         || site.attempt("status --check"),
-        |(code, said)| *code == 4 && said.contains("a migration has kept it paused"),
+        |(code, said)| *code == 4 && said.contains("has kept it paused"),
     );
     site.sh(1, "virsh domjobabort web");
     site.sh(2, "nft delete table inet slow");
@@ -211,7 +238,7 @@ fn a_guest_is_recovered_if_its_source_dies_during_a_migration_to_a_host_that_is_
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
     site.wait_for_table(1, "web");
-    begin_slow_migration(&site, "--live");
+    begin_slow_migration(&site, 2, "--live", "other");
     // The inventory that brings this guest into the log also shows that host2 is the target of the migration.
     site.start(2, "third", &guest("third", ""));
     site.kill(1);

@@ -27,6 +27,10 @@ use crate::token::LogIndex;
 pub(super) type Effect = Result<(Reply, Vec<Event>), Rejected>;
 
 pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Applied {
+    // A new leader begins with an entry that is no command.
+    if state.cluster().is_some_and(|cluster| at.0 > cluster.applied.0 + 1) {
+        guest::unpaired::forget_admissions(state);
+    }
     // The clock advances first, because handlers read the current time from the state.
     if let Some(cluster) = state.cluster.get_mut(&()) {
         cluster.clock = cluster.clock.max(command.clock);

@@ -5,7 +5,7 @@
 //!
 //! | the host has reported | this is noted until |
 //! | --- | --- |
-//! | that its protected guest is leaving | another host lists the guest in a later inventory, or the host reports that it has stayed |
+//! | that its protected guest is leaving | another host runs the guest or lists that migration's copy in a later inventory, or the host reports that it has stayed |
 //! | a tagged guest that is not registered, as starting or arriving | the guest is registered, or no longer listed so |
 //!
 //! Invariant: a guest that is noted when its host's boot ends is neither started nor forgotten. It counts as migrated
@@ -17,12 +17,17 @@ use std::sync::Arc;
 
 use crate::added::Added;
 use crate::command::{AgentReport, InstanceReport, postdates};
-use crate::definitions::DefinitionReport;
+use crate::definitions::{DefinitionReport, Sighting};
 use crate::event::Event;
 use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::InstanceState;
-use crate::state::{Instance, State, desired, instance};
+use crate::state::{AgentFacts, Host, Instance, State, desired, instance};
+use crate::time::{ClusterTime, Millis};
 use crate::token::LogIndex;
+
+/// How long a source may take to report a sighting. A copy that was admitted more than this before a migration seems to
+/// have begun is left from an earlier one.
+const SIGHTING_DELAY: Millis = Millis(5000);
 
 impl State {
     /// Returns whether a report lists other arrivals than the log has noted for its host.
@@ -42,6 +47,10 @@ impl State {
 
     /// Returns the entry that a host's inventory must postdate to show that the host is such a guest's target.
     pub(in crate::state) fn seen_leaving_at(&self, guest: &Instance) -> Option<LogIndex> {
+        Some(self.last_sighting(guest)?.at)
+    }
+
+    fn last_sighting(&self, guest: &Instance) -> Option<Sighting> {
         self.definitions_on(&guest.owner)?.unpaired.leaving.get(&guest.id).copied()
     }
 
@@ -68,7 +77,8 @@ pub(super) fn note_leaving(state: &mut State, at: LogIndex, host: &HostId, repor
         let is_new = known.is_none_or(|row| row.report.leaving.get(id) != Some(elapsed));
         let is_moved_by_hand = own_guest(id).is_some_and(|guest| guest.migration().is_none());
         if is_new && is_moved_by_hand {
-            noted.insert(*id, at);
+            let began = ClusterTime(state.clock().0.saturating_sub(elapsed.0));
+            noted.insert(*id, Sighting { at, began });
         }
     }
     state.edit_definitions(host, |row| row.unpaired.leaving = noted);
@@ -80,7 +90,9 @@ pub(in crate::state) fn follow_inventory(
     at: LogIndex,
     host: &HostId,
     report: &AgentReport,
+    before: Option<&AgentFacts>,
 ) -> Vec<Event> {
+    note_admissions(state, host, report, before);
     for listed in report.instances.iter().filter(|listed| listed.state.is_here()) {
         pair(state, listed, host, report.as_of);
     }
@@ -101,11 +113,40 @@ pub(in crate::state) fn follow_inventory(
     register_as_missing(state, at, host, failed)
 }
 
-/// Drops the note that a guest is leaving its owner, if another host runs it or has listed it since.
+/// Notes when a host first lists each unfinished copy. Its start guard admits a copy only once the log has that listing.
+fn note_admissions(state: &mut State, host: &HostId, report: &AgentReport, before: Option<&AgentFacts>) {
+    let Some(before) = before.filter(|_| state.guards_disks()) else { return };
+    let is_guarded = state.host(host).is_some_and(Host::runs_start_guard);
+    let mut admitted = BTreeMap::new();
+    for listed in report.instances.iter().filter(|listed| listed.state == InstanceState::Moving) {
+        let belongs_elsewhere = state.instance(&listed.id).is_some_and(|guest| guest.owner != *host);
+        if before.running.contains(&listed.id) {
+            let known = state.definitions_on(host).and_then(|row| row.unpaired.admitted.get_key_value(&listed.id));
+            admitted.extend(known);
+        } else if is_guarded && belongs_elsewhere {
+            admitted.insert(listed.id, state.clock());
+        }
+    }
+    if state.definitions_on(host).map_or(!admitted.is_empty(), |row| row.unpaired.admitted != admitted) {
+        state.edit_definitions(host, |row| row.unpaired.admitted = admitted);
+    }
+}
+
+/// Forgets when the copies were admitted. After the cluster's clock has lost time, an old copy would pass for a new one.
+pub(in crate::state) fn forget_admissions(state: &mut State) {
+    let rows = state.definitions.values().filter(|row| !row.unpaired.admitted.is_empty());
+    for host in Vec::from_iter(rows.map(|row| row.host.clone())) {
+        state.edit_definitions(&host, |row| row.unpaired.admitted.clear());
+    }
+}
+
+/// Drops the note that a guest is leaving its owner, if another host runs it or has since listed that migration's copy.
 fn pair(state: &mut State, listed: &InstanceReport, lister: &HostId, as_of: Option<LogIndex>) {
     let Some(guest) = state.instance(&listed.id) else { return };
-    let Some(sighting) = state.seen_leaving_at(guest) else { return };
-    let has_it = listed.state == InstanceState::Running || postdates(as_of, sighting);
+    let Some(sighting) = state.last_sighting(guest) else { return };
+    let admitted = state.definitions_on(lister).and_then(|row| row.unpaired.admitted.get(&guest.id));
+    let is_its_copy = admitted.is_some_and(|admitted| sighting.began <= admitted.after(SIGHTING_DELAY));
+    let has_it = listed.state == InstanceState::Running || (is_its_copy && postdates(as_of, sighting.at));
     if has_it && guest.owner != *lister {
         let source = guest.owner.clone();
         state.edit_definitions(&source, |row| row.unpaired.leaving.retain(|id, _| *id != listed.id));

@@ -143,6 +143,41 @@ fn a_silent_host_that_lists_a_guest_from_an_earlier_migration_is_not_its_target(
 }
 
 #[test]
+fn a_copy_that_is_older_than_a_migration_does_not_make_its_host_the_target() {
+    for (has_taken, is_recovered) in [(20, true), (15, true), (14, false), (0, false)] {
+        let mut rig = site();
+        send(&mut rig, 2, receiving(1));
+        rig.clock += 20_000;
+        report_leaving(&mut rig, has_taken);
+        send(&mut rig, 2, receiving(1));
+        send(&mut rig, 2, running(2, &[2]));
+        rig.fence(1);
+        assert_eq!(first(&rig).recovery.is_some(), is_recovered, "{has_taken} s");
+    }
+}
+
+#[test]
+fn a_copy_of_unknown_age_does_not_make_its_host_the_target() {
+    let mut across_leaders = site();
+    send(&mut across_leaders, 2, receiving(1));
+    across_leaders.index += 1;
+    report_leaving(&mut across_leaders, 0);
+    send(&mut across_leaders, 2, receiving(1));
+
+    let mut unguarded = site();
+    report_leaving(&mut unguarded, 0);
+    let mut report = receiving(1);
+    Arc::make_mut(report.details.as_mut().unwrap()).guard_missing = true;
+    send(&mut unguarded, 2, report);
+
+    for mut rig in [across_leaders, unguarded] {
+        send(&mut rig, 2, running(2, &[2]));
+        rig.fence(1);
+        is_left_to_a_person(&rig, 1);
+    }
+}
+
+#[test]
 fn a_leaving_guest_that_crashes_is_neither_restarted_nor_recovered() {
     let mut rig = site();
     report_leaving(&mut rig, 0);
