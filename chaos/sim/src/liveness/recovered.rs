@@ -168,12 +168,12 @@ impl Promise for Recovered {
 
 impl Recovered {
     fn started(&mut self, instance: InstanceId, host: &HostId, is_ordered: bool) {
-        let is_admitted = self.is_admitted(host);
+        let awaits_admission = self.awaits_admission(host);
         let row = self.instances.entry(instance).or_default();
         let is_by_hand = !is_ordered && row.has_run && row.holder.as_ref() != Some(host);
         let comes_from_where_it_was_known = row.left.as_ref().is_some_and(|left| row.said_on.contains(left));
         let is_asked_for = self.moves.remove(&instance).as_ref() == Some(host);
-        let is_known = is_asked_for && comes_from_where_it_was_known && is_admitted;
+        let is_known = is_asked_for && comes_from_where_it_was_known && !awaits_admission;
         row.moved_to = (is_by_hand && !is_known).then(|| host.clone());
         row.lost_on_its_way = false;
         (row.has_run, row.has_failed) = (true, false);
@@ -233,7 +233,7 @@ impl Recovered {
         }
         if let Event::InstanceStray { instance, host, .. } = event {
             // It is said where it went. What a host runs that is not admitted is nobody's.
-            let is_said = self.is_admitted(host);
+            let is_said = !self.awaits_admission(host);
             let row = self.instances.entry(*instance).or_default();
             row.said_on.insert(host.clone());
             row.moved_to = row.moved_to.take().filter(|moved_to| moved_to != host || !is_said);
@@ -368,9 +368,10 @@ impl Recovered {
         Ok(())
     }
 
-    /// Returns whether the log takes a host's word for what it runs. Ceph fences a host without ending its boot.
-    fn is_admitted(&self, host: &HostId) -> bool {
-        !self.quarantined.contains_key(host) && self.fleet.standing(host) != Standing::Fenced
+    /// Returns whether a host has lost its power or was fenced, and has not been admitted since. A host that Ceph has
+    /// fenced keeps its power.
+    fn awaits_admission(&self, host: &HostId) -> bool {
+        self.quarantined.contains_key(host) || self.fleet.standing(host) == Standing::Fenced
     }
 
     /// Returns whether a host may be dead without being proven so.
