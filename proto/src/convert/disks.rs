@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use quorumfence_machine::definitions::{
     Comparison, DefinitionOptions, DefinitionReport, Departure, HostDefinitions, RecordedDisks, SegmentDefinitions,
-    Sighting, SnapshotRecords, UnpairedMigrations,
+    SnapshotRecords, UnpairedMigrations,
 };
 use quorumfence_machine::{
-    Added, BootId, Change, ClusterTime, DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks,
-    InstanceId, LogIndex, Millis, Token,
+    Added, BootId, Change, DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks, InstanceId, LogIndex,
+    Millis, Token,
 };
 
 use super::guest::ids;
@@ -33,6 +33,7 @@ impl From<DefinitionReport> for pb::DefinitionReport {
             file_clients,
             leaving,
             stayed,
+            in_post_copy,
         } = report;
         let leaving_row = |(id, Millis(elapsed_ms)): (InstanceId, _)| pb::definition_report::Leaving {
             instance: id.0.into(),
@@ -52,6 +53,7 @@ impl From<DefinitionReport> for pb::DefinitionReport {
             file_clients: file_locks::rows_of_clients(file_clients.0),
             leaving: leaving.0.into_iter().map(leaving_row).collect(),
             stayed: bytes_of(stayed.0),
+            in_post_copy: bytes_of(in_post_copy.0),
         }
     }
 }
@@ -72,6 +74,7 @@ impl TryFrom<pb::DefinitionReport> for DefinitionReport {
             file_clients: Added(file_locks::clients(message.file_clients, "file_clients")?),
             leaving: Added(sorted_map(leaving, "leaving")?),
             stayed: Added(ids(message.stayed, "stayed")?),
+            in_post_copy: Added(ids(message.in_post_copy, "in_post_copy")?),
         })
     }
 }
@@ -117,16 +120,7 @@ impl From<HostDefinitions> for pb::HostDefinitions {
                 Comparison::Differs(disks) => Wire::Differs(disks.into()),
             }),
         };
-        let UnpairedMigrations { leaving, admitted, arriving } = unpaired.0;
-        let sighting = |(id, Sighting { at, began }): (InstanceId, _)| pb::host_definitions::Sighting {
-            instance: id.0.into(),
-            at: at.0,
-            began_ms: began.0,
-        };
-        let admission = |(id, ClusterTime(clock_ms)): (InstanceId, _)| pb::host_definitions::Admission {
-            instance: id.0.into(),
-            clock_ms,
-        };
+        let UnpairedMigrations { leaving, arriving } = unpaired.0;
         let arrival = |(id, name): (InstanceId, String)| pb::host_definitions::Arrival { instance: id.0.into(), name };
         Self {
             host: host.into(),
@@ -135,9 +129,8 @@ impl From<HostDefinitions> for pb::HostDefinitions {
             second_copies: bytes_of(second_copies.0),
             reboot_drain: reboot_drain.0.map(|at| at.0),
             ended_boots: ended_boots.0.into_iter().map(Into::into).collect(),
-            unpaired_leaving: leaving.into_iter().map(sighting).collect(),
+            unpaired_leaving: bytes_of(leaving),
             unpaired_arriving: arriving.into_iter().map(arrival).collect(),
-            admitted_copies: admitted.into_iter().map(admission).collect(),
         }
     }
 }
@@ -158,12 +151,6 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
                 Departure { order, recorded, earlier_paths, may_be_start: row.may_be_start, comparison },
             ))
         })?;
-        let leaving = each(message.unpaired_leaving, "unpaired_leaving", |row| {
-            Ok((instance(row.instance)?, Sighting { at: LogIndex(row.at), began: ClusterTime(row.began_ms) }))
-        })?;
-        let admitted = each(message.admitted_copies, "admitted_copies", |row| {
-            Ok((instance(row.instance)?, ClusterTime(row.clock_ms)))
-        })?;
         let arriving =
             each(message.unpaired_arriving, "unpaired_arriving", |row| Ok((instance(row.instance)?, row.name)))?;
         Ok(Self {
@@ -174,8 +161,7 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
             reboot_drain: Added(message.reboot_drain.map(LogIndex)),
             ended_boots: Added(list(message.ended_boots, "ended_boots")?),
             unpaired: Added(UnpairedMigrations {
-                leaving: sorted_map(leaving, "unpaired_leaving")?,
-                admitted: sorted_map(admitted, "admitted_copies")?,
+                leaving: ids(message.unpaired_leaving, "unpaired_leaving")?,
                 arriving: sorted_map(arriving, "unpaired_arriving")?,
             }),
         })

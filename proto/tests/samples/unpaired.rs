@@ -1,7 +1,7 @@
 //! Samples of migrations of which the log knows only one end, which cluster version 7 adds.
 
-use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions, Sighting, UnpairedMigrations};
-use quorumfence_machine::{Added, ClusterTime, InstanceId, LogIndex, Millis, Record};
+use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions, UnpairedMigrations};
+use quorumfence_machine::{Added, InstanceId, Millis, Record};
 
 use super::host;
 
@@ -13,16 +13,13 @@ pub(super) fn records() -> [Record; 1] {
         report: DefinitionReport {
             leaving: Added([(leaving, Millis(1500))].into()),
             stayed: Added([InstanceId([3; 16])].into()),
+            in_post_copy: Added([InstanceId([4; 16])].into()),
             ..DefinitionReport::default()
         },
         departures: [].into(),
         second_copies: Added::default(),
         reboot_drain: Added::default(),
         ended_boots: Added::default(),
-        unpaired: Added(UnpairedMigrations {
-            leaving: [(leaving, Sighting { at: LogIndex(40), began: ClusterTime(7000) })].into(),
-            admitted: [(InstanceId([4; 16]), ClusterTime(8000))].into(),
-            arriving,
-        }),
+        unpaired: Added(UnpairedMigrations { leaving: [leaving].into(), arriving }),
     })]
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::added::Added;
 use crate::file_locks::{EndedBoot, FileClients};
 use crate::id::{HostId, InstanceId, SegmentId};
-use crate::time::{ClusterTime, Millis};
+use crate::time::Millis;
 use crate::token::{LogIndex, Token};
 
 /// Why the host on which a guest ran last must not start it from the log's record. Its agent lifts this objection if it
@@ -88,6 +88,9 @@ pub struct DefinitionReport {
     /// The guests that the log has noted as leaving, and that run here with no migration.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub stayed: Added<BTreeSet<InstanceId>>,
+    /// The protected guests that have begun to run here, while their memory is still to follow.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub in_post_copy: Added<BTreeSet<InstanceId>>,
 }
 
 /// libvirt's records of one guest's snapshots and checkpoints.
@@ -121,22 +124,10 @@ pub struct HostDefinitions {
 /// The guests of one host that are in a migration whose other end the log does not know.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct UnpairedMigrations {
-    /// Its protected guests that were seen leaving for an unknown host, each with the last sighting.
-    pub leaving: BTreeMap<InstanceId, Sighting>,
-    /// The unfinished copies that it lists of other hosts' guests, each with the time at which its start guard admitted
-    /// it. A copy is missing if that time is not known.
-    pub admitted: BTreeMap<InstanceId, ClusterTime>,
+    /// Its protected guests that were seen leaving for an unknown host, and were not seen to stay.
+    pub leaving: BTreeSet<InstanceId>,
     /// The names of the tagged guests that are arriving and not registered. libvirt lists a start like an arrival.
     pub arriving: BTreeMap<InstanceId, String>,
-}
-
-/// A host's report that a migration is taking one of its guests away.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Sighting {
-    /// The entry that brought the report.
-    pub at: LogIndex,
-    /// The migration began no later than this.
-    pub began: ClusterTime,
 }
 
 /// A guest that was ordered to start on another host than the one on which it ran.

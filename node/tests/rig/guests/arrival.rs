@@ -177,7 +177,7 @@ fn the_copy_that_an_aborted_migration_has_left_does_not_pass_for_the_target_of_t
     site.sh(3, &format!("{CUT_OFF}; {PROGRAM} agent guard allow web"));
     let client = begin_slow_migration(&site, 2, "--live", "other");
     // Only the client would tell host2 of the abort. libvirt gives it up after 30 s.
-    site.sh(1, &format!("kill -STOP {client}; virsh domjobabort web; sleep 6"));
+    site.sh(1, &format!("kill -STOP {client}; virsh domjobabort web"));
     begin_slow_migration(&site, 3, "--live", "third");
     site.sh(1, CUT_OFF);
     site.start(2, "fourth", &guest("fourth", ""));
@@ -234,15 +234,17 @@ fn a_guest_that_has_left_for_an_unknown_host_needs_a_person_at_once() {
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
-fn a_guest_is_recovered_if_its_source_dies_during_a_migration_to_a_host_that_is_heard() {
+fn a_guest_whose_source_dies_during_a_migration_by_hand_is_down_until_the_advice_is_followed() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
     site.wait_for_table(1, "web");
     begin_slow_migration(&site, 2, "--live", "other");
-    // The inventory that brings this guest into the log also shows that host2 is the target of the migration.
+    // The inventory that brings this guest into the log also lists the unfinished copy.
     site.start(2, "third", &guest("third", ""));
     site.kill(1);
+    site.says("status", "web is down: host1 last reported it in the middle of a migration");
     site.sh(2, "virsh destroy web || true");
+    site.run("instance start web");
     site.runs_on("web", &[2, 3]);
 }
 

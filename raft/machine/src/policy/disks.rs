@@ -88,7 +88,7 @@ impl State {
             migrate_at_reboot: self.reboot_migration_time(name),
             is_draining: self.host(name).and_then(Host::open_relocation).is_some_and(|open| open.kind.is_drain()),
             releases: self.releases_for(name),
-            leaving: self.definitions_on(name).iter().flat_map(|row| row.unpaired.leaving.keys().copied()).collect(),
+            leaving: self.definitions_on(name).map(|row| row.unpaired.leaving.clone()).unwrap_or_default(),
         }
     }
 

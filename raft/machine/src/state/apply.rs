@@ -27,10 +27,6 @@ use crate::token::LogIndex;
 pub(super) type Effect = Result<(Reply, Vec<Event>), Rejected>;
 
 pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Applied {
-    // A new leader begins with an entry that is no command.
-    if state.cluster().is_some_and(|cluster| at.0 > cluster.applied.0 + 1) {
-        guest::unpaired::forget_admissions(state);
-    }
     // The clock advances first, because handlers read the current time from the state.
     if let Some(cluster) = state.cluster.get_mut(&()) {
         cluster.clock = cluster.clock.max(command.clock);
@@ -183,7 +179,7 @@ fn dispatch(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::Placement(change) => placement::change(state, at, change),
         Change::Definitions { host, boot, report } => {
             let was_rebooting = state.is_rebooting(host);
-            let (reply, mut events) = guest::leftovers::store_report(state, at, host, *boot, report)?;
+            let (reply, mut events) = guest::leftovers::store_report(state, host, *boot, report)?;
             events.extend(placement::reboot::follow_report(state, at, host, was_rebooting));
             Ok((reply, events))
         }

@@ -148,7 +148,7 @@ impl Upkeep<'_> {
     }
 }
 
-/// Returns a report of only the guests that are leaving, and of all that are staying.
+/// Returns a report of only the guests' migrations. It lists all the guests that are staying.
 fn outgoing_migrations(readings: &[Reading]) -> DefinitionReport {
     let mut report = DefinitionReport::default();
     for reading in readings {
@@ -156,6 +156,7 @@ fn outgoing_migrations(readings: &[Reading]) -> DefinitionReport {
         match reading.outgoing {
             Outgoing::Leaving(job) => report.leaving.extend([(id, job.elapsed)]),
             Outgoing::Staying => report.stayed.extend([id]),
+            Outgoing::InPostCopy => report.in_post_copy.extend([id]),
             Outgoing::Unknown => {}
         }
     }

@@ -211,7 +211,6 @@ impl State {
 /// Stores what an agent reports beside its inventory.
 pub(in crate::state) fn store_report(
     state: &mut State,
-    at: LogIndex,
     host: &HostId,
     boot: BootId,
     report: &DefinitionReport,
@@ -221,7 +220,7 @@ pub(in crate::state) fn store_report(
         return Err(Rejected::WrongBoot(host.clone()));
     }
     let known = state.definitions_on(host).map(|row| row.report.stopped_copies.clone()).unwrap_or_default();
-    super::unpaired::note_leaving(state, at, host, report);
+    super::unpaired::note_leaving(state, host, report);
     state.edit_definitions(host, |row| row.report.clone_from(report));
     for server in report.stopped_copies.difference(&known) {
         second_copies::note(state, host, *server);

@@ -1,11 +1,14 @@
 //! Migrations of which the log knows only one end (rule 90 in deploy/docs/safety.md).
 //!
-//! The other end is a host outside the cluster, or one whose agent is not heard. If the known host fails, the guest may
-//! run at the other end, or nowhere.
+//! The other end may be a host outside the cluster, or one whose agent is not heard. If the known host fails, the guest
+//! may run at the other end, or nowhere.
+//!
+//! libvirt does not name a migration's target, and a host can keep the unfinished copy of an aborted migration. So a
+//! host counts as the target only once it runs the guest, unless the cluster has ordered the migration itself.
 //!
 //! | the host has reported | this is noted until |
 //! | --- | --- |
-//! | that its protected guest is leaving | another host runs the guest or lists that migration's copy in a later inventory, or the host reports that it has stayed |
+//! | that its protected guest is leaving | another host runs the guest, or the host reports that it has stayed |
 //! | a tagged guest that is not registered, as starting or arriving | the guest is registered, or no longer listed so |
 //!
 //! Invariant: a guest that is noted when its host's boot ends is neither started nor forgotten. It counts as migrated
@@ -16,18 +19,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::added::Added;
-use crate::command::{AgentReport, InstanceReport, postdates};
-use crate::definitions::{DefinitionReport, Sighting};
+use crate::command::{AgentReport, InstanceReport};
+use crate::definitions::DefinitionReport;
 use crate::event::Event;
 use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::InstanceState;
-use crate::state::{AgentFacts, Host, Instance, State, desired, instance};
-use crate::time::{ClusterTime, Millis};
+use crate::state::{Instance, State, desired, instance, may_run_on};
 use crate::token::LogIndex;
-
-/// How long a source may take to report a sighting. A copy that was admitted more than this before a migration seems to
-/// have begun is left from an earlier one.
-const SIGHTING_DELAY: Millis = Millis(5000);
 
 impl State {
     /// Returns whether a report lists other arrivals than the log has noted for its host.
@@ -42,16 +40,14 @@ impl State {
 
     /// Returns whether a guest may have left its owner for a host of which the log knows nothing.
     pub(crate) fn may_have_left(&self, guest: &Instance) -> bool {
-        self.seen_leaving_at(guest).is_some()
+        let is_noted = self.definitions_on(&guest.owner).is_some_and(|row| row.unpaired.leaving.contains(&guest.id));
+        is_noted && !self.has_post_copy_target(guest)
     }
 
-    /// Returns the entry that a host's inventory must postdate to show that the host is such a guest's target.
-    pub(in crate::state) fn seen_leaving_at(&self, guest: &Instance) -> Option<LogIndex> {
-        Some(self.last_sighting(guest)?.at)
-    }
-
-    fn last_sighting(&self, guest: &Instance) -> Option<Sighting> {
-        self.definitions_on(&guest.owner)?.unpaired.leaving.get(&guest.id).copied()
+    /// Returns whether another host runs a guest in post-copy. Its source can then never run it again or send it elsewhere.
+    fn has_post_copy_target(&self, guest: &Instance) -> bool {
+        let mut others = may_run_on(self, guest.id).filter(|host| host.id != guest.owner);
+        others.any(|host| self.definitions_on(&host.id).is_some_and(|row| row.report.in_post_copy.contains(&guest.id)))
     }
 
     fn unregistered_arrivals(&self, report: &AgentReport) -> BTreeMap<InstanceId, String> {
@@ -67,18 +63,17 @@ impl State {
 }
 
 /// Takes the guests that a host reports as leaving. This must come before that report replaces the last one.
-pub(super) fn note_leaving(state: &mut State, at: LogIndex, host: &HostId, report: &DefinitionReport) {
+pub(super) fn note_leaving(state: &mut State, host: &HostId, report: &DefinitionReport) {
     let known = state.definitions_on(host);
     let own_guest = |id: &InstanceId| state.instance(id).filter(|guest| guest.owner == *host);
     let mut noted = known.map(|row| row.unpaired.leaving.clone()).unwrap_or_default();
-    noted.retain(|id, _| own_guest(id).is_some() && !report.stayed.contains(id));
+    noted.retain(|id| own_guest(id).is_some() && !report.stayed.contains(id));
     for (id, elapsed) in report.leaving.iter() {
-        // A host that lists the guest already may have it from an earlier migration, so each sighting is noted.
+        // An agent that cannot read libvirt repeats its last report.
         let is_new = known.is_none_or(|row| row.report.leaving.get(id) != Some(elapsed));
         let is_moved_by_hand = own_guest(id).is_some_and(|guest| guest.migration().is_none());
         if is_new && is_moved_by_hand {
-            let began = ClusterTime(state.clock().0.saturating_sub(elapsed.0));
-            noted.insert(*id, Sighting { at, began });
+            noted.insert(*id);
         }
     }
     state.edit_definitions(host, |row| row.unpaired.leaving = noted);
@@ -90,11 +85,9 @@ pub(in crate::state) fn follow_inventory(
     at: LogIndex,
     host: &HostId,
     report: &AgentReport,
-    before: Option<&AgentFacts>,
 ) -> Vec<Event> {
-    note_admissions(state, host, report, before);
-    for listed in report.instances.iter().filter(|listed| listed.state.is_here()) {
-        pair(state, listed, host, report.as_of);
+    for listed in report.instances.iter().filter(|listed| listed.state == InstanceState::Running) {
+        pair(state, listed.id, host, report.as_of);
     }
     if !state.has_news_of_arrivals(host, report) {
         return Vec::new();
@@ -113,43 +106,13 @@ pub(in crate::state) fn follow_inventory(
     register_as_missing(state, at, host, failed)
 }
 
-/// Notes when a host first lists each unfinished copy. Its start guard admits a copy only once the log has that listing.
-fn note_admissions(state: &mut State, host: &HostId, report: &AgentReport, before: Option<&AgentFacts>) {
-    let Some(before) = before.filter(|_| state.guards_disks()) else { return };
-    let is_guarded = state.host(host).is_some_and(Host::runs_start_guard);
-    let mut admitted = BTreeMap::new();
-    for listed in report.instances.iter().filter(|listed| listed.state == InstanceState::Moving) {
-        let belongs_elsewhere = state.instance(&listed.id).is_some_and(|guest| guest.owner != *host);
-        if before.running.contains(&listed.id) {
-            let known = state.definitions_on(host).and_then(|row| row.unpaired.admitted.get_key_value(&listed.id));
-            admitted.extend(known);
-        } else if is_guarded && belongs_elsewhere {
-            admitted.insert(listed.id, state.clock());
-        }
-    }
-    if state.definitions_on(host).map_or(!admitted.is_empty(), |row| row.unpaired.admitted != admitted) {
-        state.edit_definitions(host, |row| row.unpaired.admitted = admitted);
-    }
-}
-
-/// Forgets when the copies were admitted. After the cluster's clock has lost time, an old copy would pass for a new one.
-pub(in crate::state) fn forget_admissions(state: &mut State) {
-    let rows = state.definitions.values().filter(|row| !row.unpaired.admitted.is_empty());
-    for host in Vec::from_iter(rows.map(|row| row.host.clone())) {
-        state.edit_definitions(&host, |row| row.unpaired.admitted.clear());
-    }
-}
-
-/// Drops the note that a guest is leaving its owner, if another host runs it or has since listed that migration's copy.
-fn pair(state: &mut State, listed: &InstanceReport, lister: &HostId, as_of: Option<LogIndex>) {
-    let Some(guest) = state.instance(&listed.id) else { return };
-    let Some(sighting) = state.last_sighting(guest) else { return };
-    let admitted = state.definitions_on(lister).and_then(|row| row.unpaired.admitted.get(&guest.id));
-    let is_its_copy = admitted.is_some_and(|admitted| sighting.began <= admitted.after(SIGHTING_DELAY));
-    let has_it = listed.state == InstanceState::Running || (is_its_copy && postdates(as_of, sighting.at));
-    if has_it && guest.owner != *lister {
-        let source = guest.owner.clone();
-        state.edit_definitions(&source, |row| row.unpaired.leaving.retain(|id, _| *id != listed.id));
+/// Drops the note that a guest is leaving its owner, if another host has run it since it came to that owner.
+fn pair(state: &mut State, id: InstanceId, runner: &HostId, as_of: Option<LogIndex>) {
+    let Some(guest) = state.instance(&id).filter(|guest| guest.owner != *runner) else { return };
+    let source = guest.owner.clone();
+    if guest.is_located_by(as_of) && state.definitions_on(&source).is_some_and(|row| row.unpaired.leaving.contains(&id))
+    {
+        state.edit_definitions(&source, |row| row.unpaired.leaving.retain(|noted| *noted != id));
     }
 }
 
@@ -162,9 +125,13 @@ pub(in crate::state) fn boot_ended(state: &mut State, at: LogIndex, host: &HostI
     let would_be_started = |guest: &Instance| {
         let is_down_here = guest.state == InstanceState::Stopped && state.outage_of(guest.id).is_some();
         let is_owed = guest.state.dies_with_its_owner() || is_down_here;
-        guest.owner == *host && guest.ha_enabled && guest.recovery.is_none() && is_owed
+        guest.owner == *host
+            && guest.ha_enabled
+            && guest.recovery.is_none()
+            && is_owed
+            && !state.has_post_copy_target(guest)
     };
-    let left = Vec::from_iter(noted.leaving.into_keys().filter(|id| state.instance(id).is_some_and(would_be_started)));
+    let left = Vec::from_iter(noted.leaving.into_iter().filter(|id| state.instance(id).is_some_and(would_be_started)));
     let arrivals = noted.arriving.keys().filter(|id| state.instance(id).is_none());
     // The boot's last inventory would raise a claim, and that starts a guest which no host of the cluster has.
     for id in Vec::from_iter(arrivals.chain(&left).copied()) {

@@ -136,14 +136,8 @@ fn guests_to_locate<'a>(state: &'a State, host: &Host, facts: &AgentFacts) -> im
 }
 
 /// Returns the entry that a host's next inventory must postdate to show whether a guest runs there, or `None` if no
-/// new inventory is needed. The last three cases match the last three checks of [`is_confirmed_on`].
+/// new inventory is needed. The three cases match the last three checks of [`is_confirmed_on`].
 fn entry_to_postdate(state: &State, host: &Host, facts: &AgentFacts, guest: &Instance) -> Option<LogIndex> {
-    // The guest is leaving its owner, and this host may list it only from an earlier migration.
-    if let Some(sighting) = state.seen_leaving_at(guest)
-        && predates(facts.as_of, sighting)
-    {
-        return Some(sighting);
-    }
     if !guest.is_located_by(facts.as_of) {
         return Some(guest.last_moved_at());
     }

@@ -84,26 +84,26 @@ fn such_a_guest_is_not_started_again_after_its_hosts_reboot() {
 }
 
 #[test]
-fn a_guest_is_recovered_if_its_migration_had_failed_or_its_target_was_known() {
-    let mut aborted = site();
-    report_leaving(&mut aborted, 0);
-    report(&mut aborted, DefinitionReport { stayed: Added([instance(1)].into()), ..DefinitionReport::default() });
+fn a_guest_is_recovered_if_its_migration_had_failed() {
+    let mut rig = site();
+    report_leaving(&mut rig, 0);
+    report(&mut rig, DefinitionReport { stayed: Added([instance(1)].into()), ..DefinitionReport::default() });
+    rig.fence(1);
+    assert!(first(&rig).recovery.is_some());
+}
 
-    let mut announced_first = site();
-    send(&mut announced_first, 2, receiving(1));
-    report_leaving(&mut announced_first, 0);
-    send(&mut announced_first, 2, receiving(1));
-    send(&mut announced_first, 2, running(2, &[2]));
-    report_leaving(&mut announced_first, 0);
-
-    let mut announced_later = site();
-    report_leaving(&mut announced_later, 0);
-    send(&mut announced_later, 2, receiving(1));
-    send(&mut announced_later, 2, running(2, &[2]));
-
-    for mut rig in [aborted, announced_first, announced_later] {
+#[test]
+fn a_guest_is_recovered_if_its_source_dies_while_a_host_runs_it_in_post_copy() {
+    for is_listed in [true, false] {
+        let mut rig = site();
+        report_leaving(&mut rig, 0);
+        if is_listed {
+            send(&mut rig, 2, receiving(1));
+        }
+        let report = DefinitionReport { in_post_copy: Added([instance(1)].into()), ..DefinitionReport::default() };
+        rig.ok(Change::Definitions { host: host(2), boot: boot(2), report });
         rig.fence(1);
-        assert!(first(&rig).recovery.is_some());
+        assert_eq!(first(&rig).recovery.is_some(), is_listed);
     }
 }
 
@@ -112,17 +112,6 @@ fn a_report_that_omits_a_leaving_guest_does_not_make_it_stay() {
     let mut rig = site();
     report_leaving(&mut rig, 0);
     report(&mut rig, DefinitionReport::default());
-    rig.fence(1);
-    is_left_to_a_person(&rig, 1);
-}
-
-#[test]
-fn a_migration_that_outlasts_its_known_target_goes_to_an_unknown_one() {
-    let mut rig = site();
-    report_leaving(&mut rig, 5);
-    send(&mut rig, 2, receiving(1));
-    send(&mut rig, 2, running(2, &[2]));
-    report_leaving(&mut rig, 1);
     rig.fence(1);
     is_left_to_a_person(&rig, 1);
 }
@@ -143,38 +132,33 @@ fn a_silent_host_that_lists_a_guest_from_an_earlier_migration_is_not_its_target(
 }
 
 #[test]
-fn a_copy_that_is_older_than_a_migration_does_not_make_its_host_the_target() {
-    for (has_taken, is_recovered) in [(20, true), (15, true), (14, false), (0, false)] {
-        let mut rig = site();
-        send(&mut rig, 2, receiving(1));
-        rig.clock += 20_000;
-        report_leaving(&mut rig, has_taken);
-        send(&mut rig, 2, receiving(1));
-        send(&mut rig, 2, running(2, &[2]));
-        rig.fence(1);
-        assert_eq!(first(&rig).recovery.is_some(), is_recovered, "{has_taken} s");
-    }
+fn an_unfinished_copy_does_not_make_its_host_the_target_however_new_it_is() {
+    let mut rig = site();
+    report_leaving(&mut rig, 0);
+    send(&mut rig, 2, receiving(1));
+    send(&mut rig, 2, running(2, &[2]));
+    rig.fence(1);
+    is_left_to_a_person(&rig, 1);
 }
 
 #[test]
-fn a_copy_of_unknown_age_does_not_make_its_host_the_target() {
-    let mut across_leaders = site();
-    send(&mut across_leaders, 2, receiving(1));
-    across_leaders.index += 1;
-    report_leaving(&mut across_leaders, 0);
-    send(&mut across_leaders, 2, receiving(1));
-
-    let mut unguarded = site();
-    report_leaving(&mut unguarded, 0);
-    let mut report = receiving(1);
-    Arc::make_mut(report.details.as_mut().unwrap()).guard_missing = true;
-    send(&mut unguarded, 2, report);
-
-    for mut rig in [across_leaders, unguarded] {
-        send(&mut rig, 2, running(2, &[2]));
-        rig.fence(1);
-        is_left_to_a_person(&rig, 1);
+fn a_note_ends_when_another_host_runs_the_guest_but_not_by_an_inventory_from_before_its_last_move() {
+    let mut rig = site();
+    let before = Some(rig.state.cluster().unwrap().applied);
+    report_leaving(&mut rig, 0);
+    for (from, to) in [(1, 2), (2, 1)] {
+        let mut left = running(from, &[1, 2]);
+        left.instances.truncate(from.into());
+        left.instances[0].state = Migrated;
+        send(&mut rig, from, left);
+        send(&mut rig, to, running(to, &[1, 2][..to.into()]));
+        assert_eq!(first(&rig).owner, host(to));
     }
+    assert!(!rig.state.may_have_left(first(&rig)));
+
+    report_leaving(&mut rig, 1);
+    rig.ok(Change::AgentReport { host: host(2), report: AgentReport { as_of: before, ..running(2, &[1, 2]) } });
+    assert!(rig.state.may_have_left(first(&rig)));
 }
 
 #[test]
