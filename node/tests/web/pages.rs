@@ -108,6 +108,21 @@ mod slow {
 
     #[test]
     #[ignore = "needs ipmi_sim"]
+    fn the_overview_makes_no_forecast_for_a_guest_that_is_in_recovery() {
+        let mut site = crate::protection::green(1);
+        let session = Http::log_in(&site.link(1), None);
+        let guest = site.lab.items(&words("instance list"))[0]["id"].as_str().expect("a UUID").to_string();
+        site.must("host label host2 licence=yes");
+        site.must(&format!("rule set licence hosts {guest} --label licence=yes --hard"));
+        session.until("/", "1 would NOT");
+
+        site.cut_power(2);
+        let overview = session.until("/", "1 down now").text;
+        assert!(!overview.contains("would NOT"), "{overview}");
+    }
+
+    #[test]
+    #[ignore = "needs ipmi_sim"]
     fn several_guests_are_protected_at_once_and_their_recovery_is_found_by_its_topic() {
         let mut site = Site::start(1);
         let domain = |name| {

@@ -23,7 +23,7 @@ const SQUARES_MAX: usize = 2500;
 /// Guests on one card, troubled ones first.
 const GUESTS_MAX: usize = 16;
 
-const LEGEND: &str = "A hollow mark is a guest that might not be recovered.";
+const LEGEND: &str = "A guest with a grey circle might not be recovered if its host died.";
 const SQUARES_LEGEND: &str = "Each square is a host; a stronger colour means fuller memory.";
 
 pub(super) fn block(snapshot: &Snapshot) -> Block {

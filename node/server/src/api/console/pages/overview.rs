@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::health::present::Outage;
-use quorumfence_machine::protection::Outlook;
+use quorumfence_machine::protection::{Code, Outlook};
 use quorumfence_machine::{Cluster, Destination, Event, Host, State, health};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::protection::{ProtectionView, TallyView};
@@ -173,7 +173,7 @@ fn tolerance(snapshot: &Snapshot, cluster: &Cluster) -> Stat {
 }
 
 fn protection(snapshot: &Snapshot) -> Stat {
-    let view = ProtectionView::from(&snapshot.protection.summary());
+    let mut view = ProtectionView::from(&snapshot.protection.summary());
     let tone = match view.overall {
         _ if view.guests() == 0 => Tone::Idle,
         TallyView { blocked: 0, unknown: 0, .. } => Tone::Ok,
@@ -181,7 +181,13 @@ fn protection(snapshot: &Snapshot) -> Stat {
         _ => Tone::Warn,
     };
     let value = tone.cell(format!("{} of {}", view.overall.recovered, view.guests())).to("/findings");
-    Stat { label: "Guests that would be recovered", value, detail: view.details().join("; ") }
+    // The forecast counts a guest that is down as blocked, even while it is being recovered.
+    let forecasts = snapshot.protection.health.assessment.guests.values();
+    let is_down = |outlook: &Outlook| matches!(outlook, Outlook::Blocked(why) if why.code == Code::Down);
+    let down: u32 = forecasts.map(|guest| u32::from(is_down(guest.forecast.overall()))).sum();
+    view.overall.blocked -= down;
+    let details = Vec::from_iter((down > 0).then(|| format!("{down} down now")).into_iter().chain(view.details()));
+    Stat { label: "Guests that would be recovered", value, detail: details.join("; ") }
 }
 
 fn notes(snapshot: &Snapshot, shown: &[pb::ProtectionFinding]) -> Vec<Note> {
