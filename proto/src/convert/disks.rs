@@ -33,7 +33,6 @@ impl From<DefinitionReport> for pb::DefinitionReport {
             file_clients,
             leaving,
             stayed,
-            in_post_copy,
         } = report;
         let leaving_row = |(id, Millis(elapsed_ms)): (InstanceId, _)| pb::definition_report::Leaving {
             instance: id.0.into(),
@@ -53,7 +52,6 @@ impl From<DefinitionReport> for pb::DefinitionReport {
             file_clients: file_locks::rows_of_clients(file_clients.0),
             leaving: leaving.0.into_iter().map(leaving_row).collect(),
             stayed: bytes_of(stayed.0),
-            in_post_copy: bytes_of(in_post_copy.0),
         }
     }
 }
@@ -74,7 +72,6 @@ impl TryFrom<pb::DefinitionReport> for DefinitionReport {
             file_clients: Added(file_locks::clients(message.file_clients, "file_clients")?),
             leaving: Added(sorted_map(leaving, "leaving")?),
             stayed: Added(ids(message.stayed, "stayed")?),
-            in_post_copy: Added(ids(message.in_post_copy, "in_post_copy")?),
         })
     }
 }

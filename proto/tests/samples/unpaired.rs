@@ -13,7 +13,6 @@ pub(super) fn records() -> [Record; 1] {
         report: DefinitionReport {
             leaving: Added([(leaving, Millis(1500))].into()),
             stayed: Added([InstanceId([3; 16])].into()),
-            in_post_copy: Added([InstanceId([4; 16])].into()),
             ..DefinitionReport::default()
         },
         departures: [].into(),

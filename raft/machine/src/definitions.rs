@@ -88,9 +88,6 @@ pub struct DefinitionReport {
     /// The guests that the log has noted as leaving, and that run here with no migration.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub stayed: Added<BTreeSet<InstanceId>>,
-    /// The protected guests that have begun to run here, while their memory is still to follow.
-    #[serde(default, skip_serializing_if = "Added::is_unset")]
-    pub in_post_copy: Added<BTreeSet<InstanceId>>,
 }
 
 /// libvirt's records of one guest's snapshots and checkpoints.
@@ -124,7 +121,7 @@ pub struct HostDefinitions {
 /// The guests of one host that are in a migration whose other end the log does not know.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct UnpairedMigrations {
-    /// Its protected guests that were seen leaving for an unknown host, and were not seen to stay.
+    /// The protected guests that were seen leaving it for an unknown host, and were not seen to stay.
     pub leaving: BTreeSet<InstanceId>,
     /// The names of the tagged guests that are arriving and not registered. libvirt lists a start like an arrival.
     pub arriving: BTreeMap<InstanceId, String>,

@@ -91,10 +91,17 @@ fn a_guest_whose_memory_stops_following_in_post_copy_is_down_until_it_follows_ag
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
-fn a_guest_whose_source_dies_in_post_copy_is_recovered_and_the_source_is_admitted_again() {
+fn a_guest_whose_source_dies_in_post_copy_is_down_until_the_advice_is_followed() {
     let site = in_post_copy();
     let incomplete = qemu(&site, 2, "db");
     site.kill(1);
+    until_within(
+        DETECTED,
+        || site.attempt("status --check"),
+        |(code, said)| *code == 4 && said.contains("in the middle of a migration"),
+    );
+    site.sh(2, "virsh destroy db");
+    until(|| site.attempt("instance start db"), |(code, _)| *code == 0);
     let host = site.runs_on("db", &[2, 3]);
     site.sh(2, &format!("! kill -0 {incomplete}"));
     until(|| site.sh(host, "virsh domtime db || true"), |said| said.starts_with("Time"));

@@ -12,7 +12,6 @@ use virt::error::Error;
 use virt::sys;
 
 use super::inventory::Reading;
-use super::state::runs_in_post_copy;
 
 /// A guest that a migration holds up for this long is down. The switch of a live migration takes under a second.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -31,8 +30,6 @@ pub(super) enum Outgoing {
     Leaving(Progress),
     /// The guest runs here, and none is.
     Staying,
-    /// It has begun to run here, and its memory is still to follow.
-    InPostCopy,
     /// libvirt has not said.
     Unknown,
 }
@@ -120,7 +117,6 @@ pub(super) fn read(guest: &Guest, state: InstanceState) -> Outgoing {
         }
         // The target answers with an error. A source whose client has gone has no job, and does not know the result.
         Ok(Some(DomainPausedReason::Migration)) => by_job(Outgoing::Leaving(Progress::default())),
-        Ok(None) if guest.state().is_ok_and(|(_, reason)| runs_in_post_copy(reason)) => Outgoing::InPostCopy,
         Ok(_) | Err(_) => Outgoing::Unknown,
     }
 }

@@ -95,14 +95,8 @@ impl ProcessState {
 pub(super) fn is_in_post_copy(guest: &Guest) -> Result<bool, Failure> {
     let reason = guest.state()?.1;
     // Before libvirt 8.5 a failure pauses the target too.
-    let failed = DomainStateReason::Paused(DomainPausedReason::PostCopyFailed.into());
-    Ok(reason == failed.into() || runs_in_post_copy(reason))
-}
-
-/// Returns whether a domain runs although part of its memory is still on the source of its migration.
-pub(super) fn runs_in_post_copy(reason: DomainStateReasonEnum) -> bool {
-    let running = [DomainRunningReason::PostCopy, DomainRunningReason::PostCopyFailed];
-    running.into_iter().any(|known| reason == DomainStateReason::Running(known.into()).into())
+    Ok(reason == DomainStateReason::Running(DomainRunningReason::PostCopy.into()).into()
+        || has_failed_post_copy(reason))
 }
 
 /// Returns whether a domain's memory is split between two hosts that have lost each other. It then runs on neither.

@@ -156,7 +156,6 @@ fn outgoing_migrations(readings: &[Reading]) -> DefinitionReport {
         match reading.outgoing {
             Outgoing::Leaving(job) => report.leaving.extend([(id, job.elapsed)]),
             Outgoing::Staying => report.stayed.extend([id]),
-            Outgoing::InPostCopy => report.in_post_copy.extend([id]),
             Outgoing::Unknown => {}
         }
     }

@@ -287,6 +287,7 @@ pub(in crate::state) fn target_lost(state: &mut State, id: InstanceId, target: &
 ///
 /// That host may become the target of a recovery and die before it starts the guest. Its old disks are no news then.
 pub(in crate::state) fn note_move(state: &mut State, id: InstanceId, to: &HostId) {
+    super::unpaired::hand_over(state, id, to);
     let Some(guest) = state.instance(&id).filter(|guest| state.guards_disks() && guest.owner != *to) else { return };
     let has_disks = |details: &&GuestDetails| details.disks_digest.is_some() && !details.transient;
     let Some(recorded) = guest.details.as_deref().filter(has_disks).map(RecordedDisks::of) else { return };

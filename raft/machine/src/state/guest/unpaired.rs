@@ -4,27 +4,29 @@
 //! may run at the other end, or nowhere.
 //!
 //! libvirt does not name a migration's target, and a host can keep the unfinished copy of an aborted migration. So a
-//! host counts as the target only once it runs the guest, unless the cluster has ordered the migration itself.
+//! host counts as the target only once it runs the whole guest, unless the cluster has ordered the migration itself. A
+//! copy in post-copy is unfinished too.
 //!
 //! | the host has reported | this is noted until |
 //! | --- | --- |
-//! | that its protected guest is leaving | another host runs the guest, or the host reports that it has stayed |
+//! | that its protected guest is leaving | it reports that the guest has stayed, or another host owns the guest |
 //! | a tagged guest that is not registered, as starting or arriving | the guest is registered, or no longer listed so |
 //!
 //! Invariant: a guest that is noted when its host's boot ends is neither started nor forgotten. It counts as migrated
 //! away, and is down until a host reports it or an operator starts or stops it. A report that merely omits a guest drops
-//! no note: the agent may have restarted, or libvirt may not have answered.
+//! no note: the agent may have restarted, or libvirt may not have answered. Nor does the death of a host with an
+//! unfinished copy start the guest; see `recovery/claim/resolution.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::added::Added;
 use crate::command::{AgentReport, InstanceReport};
-use crate::definitions::DefinitionReport;
+use crate::definitions::{DefinitionReport, UnpairedMigrations};
 use crate::event::Event;
 use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::InstanceState;
-use crate::state::{Instance, State, desired, instance, may_run_on};
+use crate::state::{Instance, State, desired, instance, recovery};
 use crate::token::LogIndex;
 
 impl State {
@@ -40,14 +42,7 @@ impl State {
 
     /// Returns whether a guest may have left its owner for a host of which the log knows nothing.
     pub(crate) fn may_have_left(&self, guest: &Instance) -> bool {
-        let is_noted = self.definitions_on(&guest.owner).is_some_and(|row| row.unpaired.leaving.contains(&guest.id));
-        is_noted && !self.has_post_copy_target(guest)
-    }
-
-    /// Returns whether another host runs a guest in post-copy. Its source can then never run it again or send it elsewhere.
-    fn has_post_copy_target(&self, guest: &Instance) -> bool {
-        let mut others = may_run_on(self, guest.id).filter(|host| host.id != guest.owner);
-        others.any(|host| self.definitions_on(&host.id).is_some_and(|row| row.report.in_post_copy.contains(&guest.id)))
+        self.definitions_on(&guest.owner).is_some_and(|row| row.unpaired.leaving.contains(&guest.id))
     }
 
     fn unregistered_arrivals(&self, report: &AgentReport) -> BTreeMap<InstanceId, String> {
@@ -65,13 +60,19 @@ impl State {
 /// Takes the guests that a host reports as leaving. This must come before that report replaces the last one.
 pub(super) fn note_leaving(state: &mut State, host: &HostId, report: &DefinitionReport) {
     let known = state.definitions_on(host);
-    let own_guest = |id: &InstanceId| state.instance(id).filter(|guest| guest.owner == *host);
+    let facts = state.host(host).and_then(|host| host.agent.as_ref());
+    // A guest can leave a host before the log has made that host its owner.
+    let may_be_here = |guest: &Instance| {
+        guest.owner == *host
+            || report.leaving.contains_key(&guest.id)
+            || facts.is_some_and(|facts| facts.running.contains(&guest.id))
+    };
     let mut noted = known.map(|row| row.unpaired.leaving.clone()).unwrap_or_default();
-    noted.retain(|id| own_guest(id).is_some() && !report.stayed.contains(id));
+    noted.retain(|id| state.instance(id).is_some_and(may_be_here) && !report.stayed.contains(id));
     for (id, elapsed) in report.leaving.iter() {
         // An agent that cannot read libvirt repeats its last report.
         let is_new = known.is_none_or(|row| row.report.leaving.get(id) != Some(elapsed));
-        let is_moved_by_hand = own_guest(id).is_some_and(|guest| guest.migration().is_none());
+        let is_moved_by_hand = state.instance(id).is_some_and(|guest| guest.migration().is_none());
         if is_new && is_moved_by_hand {
             noted.insert(*id);
         }
@@ -86,9 +87,6 @@ pub(in crate::state) fn follow_inventory(
     host: &HostId,
     report: &AgentReport,
 ) -> Vec<Event> {
-    for listed in report.instances.iter().filter(|listed| listed.state == InstanceState::Running) {
-        pair(state, listed.id, host, report.as_of);
-    }
     if !state.has_news_of_arrivals(host, report) {
         return Vec::new();
     }
@@ -106,47 +104,63 @@ pub(in crate::state) fn follow_inventory(
     register_as_missing(state, at, host, failed)
 }
 
-/// Drops the note that a guest is leaving its owner, if another host has run it since it came to that owner.
-fn pair(state: &mut State, id: InstanceId, runner: &HostId, as_of: Option<LogIndex>) {
-    let Some(guest) = state.instance(&id).filter(|guest| guest.owner != *runner) else { return };
-    let source = guest.owner.clone();
-    if guest.is_located_by(as_of) && state.definitions_on(&source).is_some_and(|row| row.unpaired.leaving.contains(&id))
-    {
-        state.edit_definitions(&source, |row| row.unpaired.leaving.retain(|noted| *noted != id));
+/// Ends the note of a guest that is about to get another owner.
+///
+/// Unless the log has the guest's departure, the new owner's inventory may be from an earlier stay. That owner then
+/// inherits the note, and ends it by reporting that the guest has stayed.
+pub(super) fn hand_over(state: &mut State, id: InstanceId, to: &HostId) {
+    let Some(guest) = state.instance(&id).filter(|guest| guest.owner != *to && state.may_have_left(guest)) else {
+        return;
+    };
+    let (from, has_left) = (guest.owner.clone(), guest.left_at.is_some());
+    state.edit_definitions(&from, |row| row.unpaired.leaving.retain(|noted| *noted != id));
+    if !has_left {
+        state.edit_definitions(to, |row| row.unpaired.leaving.extend([id]));
     }
 }
 
-/// Leaves the noted guests of a boot that has ended to a person. This must come before their recoveries are opened.
+/// Leaves the noted guests of a boot that has ended to a person, unless another host runs them. This must come before
+/// their recoveries are opened.
 pub(in crate::state) fn boot_ended(state: &mut State, at: LogIndex, host: &HostId, boot: Option<BootId>) -> Vec<Event> {
     let Some(row) = state.definitions_on(host).filter(|row| !row.unpaired.is_unset()) else { return Vec::new() };
     let noted = row.unpaired.0.clone();
-    state.edit_definitions(host, |row| row.unpaired = Added::default());
+    let is_own = |guest: &Instance| guest.owner == *host && guest.ha_enabled && guest.recovery.is_none();
+
+    let mut events = Vec::new();
+    for id in &noted.leaving {
+        let guest = state.instance(id).filter(|guest| is_own(guest));
+        let runner = guest.and_then(|guest| recovery::confirmed_host(state, guest)).map(|runner| runner.id.clone());
+        if let Some(runner) = runner.filter(|runner| runner != host) {
+            events.extend(instance::transfer(state, at, *id, runner));
+        }
+    }
 
     let would_be_started = |guest: &Instance| {
         let is_down_here = guest.state == InstanceState::Stopped && state.outage_of(guest.id).is_some();
-        let is_owed = guest.state.dies_with_its_owner() || is_down_here;
-        guest.owner == *host
-            && guest.ha_enabled
-            && guest.recovery.is_none()
-            && is_owed
-            && !state.has_post_copy_target(guest)
+        is_own(guest) && (guest.state.dies_with_its_owner() || is_down_here)
     };
-    let left = Vec::from_iter(noted.leaving.into_iter().filter(|id| state.instance(id).is_some_and(would_be_started)));
+    let left = Vec::from_iter(noted.leaving.iter().filter(|id| state.instance(id).is_some_and(would_be_started)));
     let arrivals = noted.arriving.keys().filter(|id| state.instance(id).is_none());
     // The boot's last inventory would raise a claim, and that starts a guest which no host of the cluster has.
-    for id in Vec::from_iter(arrivals.chain(&left).copied()) {
+    for id in Vec::from_iter(arrivals.chain(&noted.leaving).copied()) {
         if let Some((facts, boot)) = state.hosts.get_mut(host).and_then(|host| host.agent.as_mut()).zip(boot) {
             facts.forget(boot, &id);
         }
     }
     for id in left {
-        if let Some(guest) = state.instances.get_mut(&id) {
+        if let Some(guest) = state.instances.get_mut(id) {
             guest.state = InstanceState::Migrated;
             guest.left_at = Some(at);
         }
-        desired::lose_in_migration(state, id);
+        desired::lose_in_migration(state, *id);
     }
-    register_as_missing(state, at, host, noted.arriving)
+
+    // These notes outlast the boot, because a host with an unfinished copy may die later.
+    let is_missing = |guest: &Instance| is_own(guest) && guest.state == InstanceState::Migrated;
+    let leaving = noted.leaving.into_iter().filter(|id| state.instance(id).is_some_and(is_missing)).collect();
+    state.edit_definitions(host, |row| row.unpaired = Added(UnpairedMigrations { leaving, arriving: BTreeMap::new() }));
+    events.extend(register_as_missing(state, at, host, noted.arriving));
+    events
 }
 
 /// Registers guests by their names alone. A host that lists one later brings its definition.

@@ -9,6 +9,7 @@
 //! | The owner has not reported yet, and is not fenced.                           | stays open |
 //! | A stored inventory confirms that another host runs the guest.                | Moved      |
 //! | Some host may still run the guest.                                           | stays open |
+//! | It was being migrated by hand, and nothing shows that it ever arrived.       | Ended      |
 //! | The owner says that the guest migrated away, and some host has not reported. | stays open |
 //! | The owner says that the guest migrated away, and no host has it.             | Died       |
 //! | The guest is gone, and the dead host had seen it arrive.                     | Died       |
@@ -32,7 +33,7 @@ use crate::token::LogIndex;
 enum Resolution {
     /// The host that has just reported has the guest.
     Survived,
-    /// The guest ended before it ever ran on the dead host, so it is not recovered.
+    /// Nothing shows that the guest ever ran on the dead host, so it is not recovered.
     Ended,
     /// This host runs the guest, and becomes its owner.
     Moved(HostId),
@@ -127,6 +128,10 @@ impl Claim<'_> {
         }
 
         // No host lists the guest.
+        if self.arrival == Arrival::Uncertain && state.may_have_left(self.guest) {
+            // The dead host's copy may be left over, while a later migration took the guest out of the cluster (rule 90).
+            return Some(Resolution::Ended);
+        }
         let state_on_owner = owners_report.and_then(|report| reported_state(report, id));
         if self.has_left_owner() || state_on_owner == Some(InstanceState::Migrated) {
             // The guest left alive, but a second migration may have taken it to any host. All must rule that out.

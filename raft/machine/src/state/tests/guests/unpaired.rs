@@ -92,18 +92,81 @@ fn a_guest_is_recovered_if_its_migration_had_failed() {
     assert!(first(&rig).recovery.is_some());
 }
 
+/// Returns the report of host1 after its guest has migrated away.
+fn departed() -> AgentReport {
+    list(1, &[1], Migrated, &GuestDetails::default())
+}
+
 #[test]
-fn a_guest_is_recovered_if_its_source_dies_while_a_host_runs_it_in_post_copy() {
-    for is_listed in [true, false] {
+fn the_death_of_a_host_with_an_unfinished_copy_does_not_start_a_guest_that_was_leaving() {
+    for (has_departed, source_dies) in [(true, false), (true, true), (false, true)] {
+        let mut rig = site();
+        send(&mut rig, 2, receiving(1));
+        report_leaving(&mut rig, 0);
+        if has_departed {
+            send(&mut rig, 1, departed());
+        }
+        if source_dies {
+            rig.fence(1);
+        }
+        rig.fence(2);
+        let as_of = Some(rig.state.cluster().unwrap().applied);
+        if !source_dies {
+            rig.ok(Change::AgentReport { host: host(1), report: AgentReport { as_of, ..departed() } });
+        }
+        list_again(&mut rig, 3);
+        assert_eq!((first(&rig).state, &first(&rig).recovery), (Migrated, &None));
+        let problems = rig.state.guest_problems();
+        assert!(problems.iter().any(|problem| problem.instance == instance(1) && problem.kind == ProblemKind::Down));
+
+        rig.ok(request(GuestAction::Start));
+        assert!(first(&rig).recovery.is_some() || first(&rig).requested_power() == Some(true));
+    }
+}
+
+#[test]
+fn a_guest_that_leaves_a_host_before_that_host_owns_it_is_not_recovered() {
+    for becomes_owner in [true, false] {
+        let mut rig = site();
+        send(&mut rig, 2, running(2, &[1, 2]));
+        let leaving = Added([(instance(1), Millis(0))].into());
+        let report = DefinitionReport { leaving, ..DefinitionReport::default() };
+        rig.ok(Change::Definitions { host: host(2), boot: boot(2), report });
+        if becomes_owner {
+            send(&mut rig, 1, departed());
+            list_both_again(&mut rig);
+            assert_eq!(first(&rig).owner, host(2));
+        }
+        rig.fence(2);
+        if !becomes_owner {
+            send(&mut rig, 1, departed());
+        }
+        list_again(&mut rig, 3);
+        assert_eq!((first(&rig).state, &first(&rig).recovery), (Migrated, &None));
+    }
+}
+
+/// Has host2 list host1's guest beside its own, in an inventory from after the last entry.
+fn list_both_again(rig: &mut Rig) {
+    let report = AgentReport { as_of: Some(rig.state.cluster().unwrap().applied), ..running(2, &[1, 2]) };
+    rig.ok(Change::AgentReport { host: host(2), report });
+}
+
+#[test]
+fn a_host_that_ran_the_guest_of_a_silent_source_inherits_the_note_until_the_guest_has_stayed() {
+    for has_stayed in [true, false] {
         let mut rig = site();
         report_leaving(&mut rig, 0);
-        if is_listed {
-            send(&mut rig, 2, receiving(1));
-        }
-        let report = DefinitionReport { in_post_copy: Added([instance(1)].into()), ..DefinitionReport::default() };
-        rig.ok(Change::Definitions { host: host(2), boot: boot(2), report });
+        list_both_again(&mut rig);
+        assert!(rig.state.may_have_left(first(&rig)));
         rig.fence(1);
-        assert_eq!(first(&rig).recovery.is_some(), is_listed);
+        assert_eq!((&first(&rig).owner, first(&rig).state, &first(&rig).recovery), (&host(2), Running, &None));
+        if has_stayed {
+            let report = DefinitionReport { stayed: Added([instance(1)].into()), ..DefinitionReport::default() };
+            rig.ok(Change::Definitions { host: host(2), boot: boot(2), report });
+        }
+        rig.fence(2);
+        assert_eq!(first(&rig).recovery.is_some(), has_stayed);
     }
 }
 
@@ -142,7 +205,7 @@ fn an_unfinished_copy_does_not_make_its_host_the_target_however_new_it_is() {
 }
 
 #[test]
-fn a_note_ends_when_another_host_runs_the_guest_but_not_by_an_inventory_from_before_its_last_move() {
+fn a_note_ends_when_another_host_owns_the_guest_but_not_by_an_inventory_from_before_its_last_move() {
     let mut rig = site();
     let before = Some(rig.state.cluster().unwrap().applied);
     report_leaving(&mut rig, 0);
