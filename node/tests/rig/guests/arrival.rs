@@ -234,6 +234,20 @@ fn a_guest_that_has_left_for_an_unknown_host_needs_a_person_at_once() {
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
+fn a_migration_that_ended_while_its_source_was_not_heard_may_have_left_the_cluster_too() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.wait_for_table(1, "web");
+    site.sh(2, &format!("{CUT_OFF}; {PROGRAM} agent guard allow web"));
+    site.sh(1, CUT_OFF);
+    let target = site.host(2);
+    site.sh(1, &format!("virsh migrate --live web '{}' tcp://{}", target.libvirt_uri(), target.address()));
+    site.sh(1, "nft delete table inet cut");
+    site.says("status", "also on hosts outside the cluster");
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_whose_source_dies_during_a_migration_by_hand_is_down_until_the_advice_is_followed() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));
