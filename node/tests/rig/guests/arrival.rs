@@ -6,7 +6,7 @@ use super::crash::{is_restarted, kill};
 use crate::site::{PROGRAM, Site, TPM, disk, guest, has, until, until_within};
 
 /// Cuts a host's agent off from the controllers. The host still answers pings, so it is not fenced.
-const CUT_OFF: &str =
+pub(super) const CUT_OFF: &str =
     "/usr/sbin/nft 'add table inet cut; add chain inet cut out { type filter hook output priority 0; }
     add rule inet cut out tcp dport 7421-7423 drop'";
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use super::arrival::CUT_OFF;
 use super::crash::{inside, linux, qemu, wait_for_agent};
 use super::drain::connected;
-use crate::site::{Site, guest, until, until_within};
+use crate::site::{Site, guest, has, until, until_within};
 
 /// Longer than the detection of a QEMU that does not answer.
 const DETECTED: Duration = Duration::from_secs(120);
@@ -65,9 +66,15 @@ fn a_heartbeat_without_a_channel_or_without_a_first_answer_is_shown_as_not_watch
 
 /// Returns a site on which `db` runs on host2, while its memory slowly follows from host1.
 fn in_post_copy() -> Site {
+    in_post_copy_after("true")
+}
+
+/// Does the same, but first runs a command on host1.
+fn in_post_copy_after(command: &str) -> Site {
     let site = connected(Site::armed());
     site.start(1, "db", &linux(&site, "db", 1, ""));
     wait_for_agent(&site, "db");
+    site.sh(1, command);
     let slowly = "--bandwidth 1 --postcopy --postcopy-bandwidth 1";
     site.sh(1, &format!("virsh migrate --live --p2p --unsafe {slowly} db qemu+tcp://host2/system >/dev/null 2>&1 &"));
     until(|| site.sh(1, "virsh migrate-postcopy db 2>&1 || true"), |said| !said.contains("error"));
@@ -91,6 +98,19 @@ fn a_guest_whose_memory_stops_following_in_post_copy_is_down_until_it_follows_ag
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_whose_unheard_source_dies_in_post_copy_is_recovered_and_the_source_is_admitted_again() {
+    let site = in_post_copy_after(CUT_OFF);
+    let incomplete = qemu(&site, 2, "db");
+    site.kill(1);
+    let host = site.runs_on("db", &[2, 3]);
+    site.sh(2, &format!("! kill -0 {incomplete}"));
+    until(|| site.sh(host, "virsh domtime db || true"), |said| said.starts_with("Time"));
+    site.boot(1);
+    site.wait_for_admission(1);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_whose_source_dies_in_post_copy_is_down_until_the_advice_is_followed() {
     let site = in_post_copy();
     let incomplete = qemu(&site, 2, "db");
@@ -100,7 +120,9 @@ fn a_guest_whose_source_dies_in_post_copy_is_down_until_the_advice_is_followed()
         || site.attempt("status --check"),
         |(code, said)| *code == 4 && said.contains("in the middle of a migration"),
     );
-    site.sh(2, "virsh destroy db");
+    has(&site.attempt("instance start db").1, "host2 reports a copy of it");
+    // libvirt ends this copy, and may then answer that it does not find the domain.
+    site.sh(2, "virsh destroy db || true");
     until(|| site.attempt("instance start db"), |(code, _)| *code == 0);
     let host = site.runs_on("db", &[2, 3]);
     site.sh(2, &format!("! kill -0 {incomplete}"));
