@@ -36,6 +36,7 @@ pub mod members;
 mod mutation;
 mod node;
 pub mod notify_targets;
+mod other_masakari;
 mod own_guest;
 pub mod placement;
 pub mod protection;

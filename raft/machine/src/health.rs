@@ -105,7 +105,7 @@ pub fn health_with_digests(
     reactions::check(state, inputs, &assessment, &mut findings);
     servers::check(&inputs.observations, &mut findings);
     servers::check_processes(state, &inputs.observations, &mut findings);
-    servers::check_masakari(state, &connections.in_other_masakari, &mut findings);
+    servers::check_masakari(state, connections, &mut findings);
     servers::check_returns(state, &inputs.observations, &mut findings);
     checks::run(state, inputs, &mut findings);
     digests::check(state, inputs, digests, &mut findings);

@@ -101,10 +101,15 @@ pub fn first_reason(reason: &str, despite: Option<&str>, stops: &[String]) -> Re
     Ok(format!("{reason} (despite '{first}'{more}: {why})"))
 }
 
-/// Returns the finding that a disarmed cluster has if another Masakari covers its hosts.
+/// Returns why another Masakari keeps a disarmed cluster from being armed.
 async fn other_masakari(client: &mut Client) -> Option<String> {
-    let findings = timeout(DOCTOR_TIMEOUT, read::findings(client, false)).await.ok()?.ok()??;
-    let mut blocking = findings.into_iter().filter(|finding| finding.blocks_arming && finding.accepted.is_none());
+    let Ok(Ok(findings)) = timeout(DOCTOR_TIMEOUT, read::findings(client, false)).await else {
+        let is_disarmed = !read::cluster(client).await.ok()?.armed;
+        let has_nova = read::segments(client, false).await.ok()?.iter().any(|segment| segment.platform.is_nova());
+        return (is_disarmed && has_nova)
+            .then(|| "the controllers did not say whether another Masakari covers these hosts".into());
+    };
+    let mut blocking = findings?.into_iter().filter(|finding| finding.blocks_arming && finding.accepted.is_none());
     blocking.find(|finding| finding.code == Code::OtherMasakari.name()).map(|finding| finding.text)
 }
 
@@ -138,7 +143,7 @@ impl Arm {
             context.reason = first_reason(&context.reason, self.despite.as_deref(), &preview.objections)?;
         } else if let Some(rival) = other_masakari(&mut context.client).await {
             let Some(why) = &self.despite else {
-                let message = "another Masakari would evacuate the same servers, so nothing was done. Stop it, or \
+                let message = "another Masakari may evacuate the same servers, so nothing was done. Stop it, or \
                                disable its segments; --despite REASON arms the cluster anyway";
                 return Err(Failure { causes: vec![rival], ..Failure::new(Exit::Held, message) });
             };

@@ -1,7 +1,7 @@
 //! Tests in the background that Cinder and Neutron accept this controller's credential, lists Nova's compute
 //! services, and looks for another Masakari. A refusal takes Nova seconds, which is longer than `doctor` waits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,13 +16,14 @@ use quorumfence_node_core::environment::Environment;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::other_masakari::OtherMasakari;
 use super::{Node, servers};
 
 /// Time between two tests, and the same after a refusal.
-const INTERVAL: Duration = Duration::from_secs(300);
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+pub(super) const INTERVAL: Duration = Duration::from_secs(300);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The results of the last test.
 #[derive(Debug, Default)]
@@ -32,8 +33,7 @@ pub struct CloudAccess {
     services: watch::Sender<Option<Result<Vec<String>, String>>>,
     /// Whether clouds.yaml said to accept any certificate, when the services were last listed.
     is_unverified: AtomicBool,
-    /// The hosts that another Masakari has in an enabled segment.
-    in_other_masakari: watch::Sender<BTreeSet<HostId>>,
+    pub(super) other_masakari: OtherMasakari,
     wanted: Notify,
 }
 
@@ -51,33 +51,6 @@ impl CloudAccess {
         let listed = nova.compute_services(limit).await?;
         self.services.send_replace(Some(listed.clone()));
         Some(listed)
-    }
-
-    /// Asks the catalog's Masakari for its segments, and keeps the answer. One that cannot be asked covers no host.
-    pub(super) async fn ask_masakari<E: Environment>(&self, node: &Node<E>, nova: &Nova, limit: Duration) {
-        // A short limit of a caller does not outdate what the background has read.
-        let Ok(listed) = timeout(limit, nova.masakari_segments(None)).await else {
-            if limit >= REQUEST_TIMEOUT {
-                self.in_other_masakari.send_replace(BTreeSet::new());
-            }
-            return;
-        };
-        let segments = listed.unwrap_or_else(|error| {
-            tracing::debug!(why = error.with_causes(), "no other Masakari lists its segments");
-            Vec::new()
-        });
-        let enabled = segments.iter().filter(|segment| segment.fields.enabled != Some(false));
-        let names = enabled.flat_map(|segment| &segment.fields.hosts).map(|host| host.name.to_ascii_lowercase());
-        let names = BTreeSet::from_iter(names);
-        let covered = node.controller.replica().read(|state| {
-            let computes = state.hosts().filter(|host| state.platform(&host.id).is_nova());
-            computes.filter(|host| names.contains(host.compute_id().as_str())).map(|host| host.id.clone()).collect()
-        });
-        self.in_other_masakari.send_replace(covered);
-    }
-
-    pub(super) fn in_other_masakari(&self) -> BTreeSet<HostId> {
-        self.in_other_masakari.borrow().clone()
     }
 
     /// Returns the last results, for the verdict.
@@ -149,8 +122,7 @@ pub(crate) async fn follow<E: Environment>(node: Arc<Node<E>>, nova: Arc<Nova>) 
 async fn follow_masakari<E: Environment>(node: &Node<E>, nova: &Nova) {
     loop {
         servers::wait_for_nova_segment(node).await;
-        node.cloud_access.ask_masakari(node, nova, REQUEST_TIMEOUT).await;
-        sleep(if node.cloud_access.in_other_masakari().is_empty() { INTERVAL } else { RETRY_INTERVAL }).await;
+        node.cloud_access.other_masakari.follow(nova).await;
     }
 }
 

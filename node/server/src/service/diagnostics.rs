@@ -73,7 +73,7 @@ async fn cloud<E: Environment>(node: &Node<E>) -> Option<pb::CloudContact> {
     let mut contact = pb::CloudContact { unverified: nova.is_unverified(), ..pb::CloudContact::default() };
     let access = &node.cloud_access;
     let tested = join(access.list_services(nova, CLOUD_TIMEOUT), access.test(CLOUD_TIMEOUT));
-    let ((services, is_tested), ()) = join(tested, access.ask_masakari(node, nova, CLOUD_TIMEOUT)).await;
+    let ((services, is_tested), ()) = join(tested, access.other_masakari.ask_quickly(nova, CLOUD_TIMEOUT)).await;
     contact.failure = access.refusal();
     let is_late = !is_tested && services.is_some() && contact.failure.is_none();
     contact.untested = access.untested().or_else(|| is_late.then(|| "no answer came within a few seconds".into()));

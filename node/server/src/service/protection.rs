@@ -125,7 +125,7 @@ impl Protection {
             inputs.observations.leader = None;
         }
         let listing = Listing::of(node);
-        let in_other_masakari = node.cloud_access.in_other_masakari();
+        let other_masakari = node.cloud_access.other_masakari.known();
         node.controller.note_servers(listing.stale.is_none().then(|| Arc::clone(&listing.servers)));
         let digests = assessor.digests.get();
         let (controller, early_clock) = (node.controller.clone(), node.early_clock());
@@ -143,7 +143,7 @@ impl Protection {
             let plans = planner.plans(&state, inputs.observations.unusable_targets(&state));
             let mut connections = controller.connection_facts();
             connections.early_clock = early_clock.map(|by| (replica.id(), by));
-            connections.in_other_masakari = in_other_masakari;
+            other_masakari.add_to(&mut connections, &state);
             let judged = Self::of(state, inputs, &digests, &connections, &plans, &earlier.health.history);
             Arc::new(Self { began: Some(began), listing, ..judged })
         });

@@ -119,3 +119,21 @@ fn an_import_moves_enrolled_hosts_with_their_devices_and_no_arming_passes_beside
     client("segment update rack --is_enabled False");
     assert_eq!(arm("").code, 0);
 }
+
+#[test]
+#[ignore = "needs Nova and Keystone"]
+fn no_arming_passes_beside_a_masakari_that_hangs_and_one_that_is_stopped_is_no_obstacle() {
+    let mut site = Site::in_cloud("nova", "password", &["cmp-1", "cmp-2", "cmp-3"], &[]);
+    let address = free_address();
+    let hanging = std::net::TcpListener::bind(&address).unwrap();
+    site.lab
+        .must(&words(&format!("openstack register --clouds clouds.yaml --cloud password --url http://{address}/v1")));
+    site.restart_controller();
+    site.lab.eventually(&words("host list"), |ran| ran.code == 0);
+    site.lab.must(&words("disarm --reason test"));
+
+    let refused = site.lab.run(&words("arm --reason test"));
+    assert!(refused.code == 4 && refused.err.contains("not known whether another Masakari"), "{refused:?}");
+    drop(hanging);
+    site.lab.eventually(&words("arm --reason test"), |ran| ran.code == 0);
+}

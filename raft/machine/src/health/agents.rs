@@ -22,6 +22,8 @@ pub struct ConnectionFacts {
     pub early_clock: Option<(ControllerId, Millis)>,
     /// The hosts that another Masakari in the cloud's catalog has in an enabled segment.
     pub in_other_masakari: BTreeSet<HostId>,
+    /// Why that Masakari has not listed its segments.
+    pub masakari_failure: Option<String>,
 }
 
 /// An agent whose heartbeats do not count.

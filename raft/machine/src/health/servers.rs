@@ -1,7 +1,5 @@
 //! Findings where Nova and the agents differ: servers that do not run, hang or have run twice, and hosts that are back but down in Nova (L4).
 
-use std::collections::BTreeSet;
-
 use super::{Finding, Findings, Operation as Op, Subject, UNKNOWN_GRACE};
 use crate::health::protection::cloud::{ComputeStatus, ServerException};
 use crate::health::protection::{Code, Observations};
@@ -60,17 +58,24 @@ pub(super) fn check_processes(state: &State, observations: &Observations, findin
 }
 
 /// An armed cluster only warns: its operator has overruled this, or Masakari's segment is newer.
-pub(super) fn check_masakari(state: &State, covered: &BTreeSet<HostId>, findings: &mut Findings) {
-    if covered.is_empty() {
+pub(super) fn check_masakari(state: &State, connections: &super::ConnectionFacts, findings: &mut Findings) {
+    let (text, advice) = if !connections.in_other_masakari.is_empty() {
+        let hosts = named(&Vec::from_iter(connections.in_other_masakari.iter().map(HostId::to_string)));
+        (
+            format!("another Masakari in Keystone's catalog has an enabled segment with {hosts}"),
+            "Run 'quorumfence openstack import-masakari' if you want its segments. Then stop masakari-engine and \
+             masakari-api, or disable those segments.",
+        )
+    } else if let Some(why) = &connections.masakari_failure {
+        (
+            format!("it is not known whether another Masakari in Keystone's catalog covers these hosts: {why}"),
+            "If it is only slow, try again in a few seconds. If it is gone, replace its entry with 'quorumfence \
+             openstack register'.",
+        )
+    } else {
         return;
-    }
-    let hosts = named(&Vec::from_iter(covered.iter().map(HostId::to_string)));
-    let text = format!("another Masakari in Keystone's catalog has an enabled segment with {hosts}");
-    let finding = Finding::note(Code::OtherMasakari, Subject::Cluster, text).advise(
-        "Run 'quorumfence openstack import-masakari' if you want its segments. Then stop masakari-engine and masakari-api, \
-         or disable those segments.",
-        [],
-    );
+    };
+    let finding = Finding::note(Code::OtherMasakari, Subject::Cluster, text).advise(advice, []);
     let is_armed = state.cluster().is_some_and(|cluster| cluster.armed);
     findings.add(if is_armed { finding } else { finding.blocking_arming() });
 }

@@ -1,6 +1,8 @@
-//! Reads the segments and hosts of a running Masakari, for an import.
+//! Reads the segments and hosts of a running Masakari, for an import, and to find one that covers the same hosts.
 
-use hyper::Method;
+use std::io::ErrorKind;
+
+use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -8,6 +10,7 @@ use super::catalog::SERVICE_TYPE;
 use super::diagnostics::LookupError;
 use super::session::Error;
 use super::{Nova, PAGES_MAX};
+use crate::http;
 
 /// What segments and hosts have in common.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -63,21 +66,45 @@ struct Page<T> {
     rows: Vec<Row<T>>,
 }
 
+/// Returns whether an error shows that no other Masakari runs. A proxy answers 502 or 503 for an API that is stopped.
+fn shows_absence(error: &Error) -> bool {
+    let is_refused = matches!(error, Error::Unreachable(_, http::Error::Connect(cause)) if cause.kind() == ErrorKind::ConnectionRefused);
+    let is_stopped =
+        matches!(error, Error::Status { status: StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE, .. });
+    is_refused || is_stopped || matches!(error, Error::NotMasakari(_))
+}
+
 impl Nova {
+    /// Lists the segments of another Masakari in the catalog; there are none if none runs. Returns `None` without a login.
+    pub async fn other_masakari_segments(&self) -> Option<Result<Vec<Row<Segment>>, LookupError>> {
+        match self.session.endpoint_of(SERVICE_TYPE).await {
+            Ok(url) => Some(match self.segments_at(&url).await {
+                Err(error) if shows_absence(&error) => Ok(Vec::new()),
+                listed => listed.map_err(LookupError::from),
+            }),
+            Err(Error::NoService(_)) => Some(Ok(Vec::new())),
+            Err(_) => None,
+        }
+    }
+
     /// Lists Masakari's segments with their hosts. Without a URL, the catalog's is used.
     pub async fn masakari_segments(&self, url: Option<&str>) -> Result<Vec<Row<Segment>>, LookupError> {
         let url = match url {
             Some(url) => url.into(),
             None => self.session.endpoint_of(SERVICE_TYPE).await?,
         };
-        let base = url.split_once("/v1").map_or(url.as_str(), |(base, _)| base).trim_end_matches('/');
+        Ok(self.segments_at(&url).await?)
+    }
+
+    async fn segments_at(&self, url: &str) -> Result<Vec<Row<Segment>>, Error> {
+        let base = url.split_once("/v1").map_or(url, |(base, _)| base).trim_end_matches('/');
         // The catalog may name this cluster already, and importing from it would hide what has changed in Masakari.
         let described =
             self.session.call::<serde_json::Value>(Method::GET, &format!("{base}/openapi.json"), None).await;
         if described
             .is_ok_and(|api| api["info"]["title"].as_str().is_some_and(|title| title.starts_with("Quorumfence")))
         {
-            return Err(Error::NotMasakari(base.into()).into());
+            return Err(Error::NotMasakari(base.into()));
         }
         let root = format!("{base}/v1");
         let mut segments = self.masakari_list::<Segment>(&format!("{root}/segments")).await?;

@@ -79,6 +79,14 @@ fn another_masakari_blocks_arming_and_is_only_a_note_once_armed() {
 }
 
 #[test]
+fn a_masakari_that_does_not_answer_blocks_arming_too() {
+    let mut site = compute_site();
+    site.connections.masakari_failure = Some("no answer came in time".into());
+    site.edit_cluster(|cluster| cluster.armed = false);
+    assert!(site.found(Code::OtherMasakari).remove(0).blocks_arming);
+}
+
+#[test]
 fn faults_that_a_restart_causes_need_a_person_once_they_last() {
     type Fault = fn(&mut Site);
     let faults: [(Code, &str, Fault); 4] = [
