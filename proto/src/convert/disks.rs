@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorumfence_machine::definitions::{
     Comparison, DefinitionOptions, DefinitionReport, Departure, HostDefinitions, RecordedDisks, SegmentDefinitions,
-    SnapshotRecords, UnpairedMigrations,
+    Sent, SnapshotRecords, UnpairedMigrations,
 };
 use quorumfence_machine::{
     Added, BootId, Change, DiskList, DiskOrders, DiskQuestion, DiskWriter, GuestDisks, HostDisks, InstanceId, LogIndex,
@@ -117,7 +117,14 @@ impl From<HostDefinitions> for pb::HostDefinitions {
                 Comparison::Differs(disks) => Wire::Differs(disks.into()),
             }),
         };
-        let UnpairedMigrations { leaving, arriving } = unpaired.0;
+        let UnpairedMigrations { leaving, arriving, moved_by_hand, sent } = unpaired.0;
+        let moved_by_hand_row =
+            |(id, at): (InstanceId, LogIndex)| pb::host_definitions::MovedByHand { instance: id.0.into(), at: at.0 };
+        let sent_row = |(id, Sent { to, at }): (InstanceId, Sent)| pb::host_definitions::Sent {
+            instance: id.0.into(),
+            to: to.into(),
+            at: at.0,
+        };
         let arrival = |(id, name): (InstanceId, String)| pb::host_definitions::Arrival { instance: id.0.into(), name };
         Self {
             host: host.into(),
@@ -128,6 +135,8 @@ impl From<HostDefinitions> for pb::HostDefinitions {
             ended_boots: ended_boots.0.into_iter().map(Into::into).collect(),
             unpaired_leaving: bytes_of(leaving),
             unpaired_arriving: arriving.into_iter().map(arrival).collect(),
+            moved_by_hand: moved_by_hand.into_iter().map(moved_by_hand_row).collect(),
+            sent: sent.into_iter().map(sent_row).collect(),
         }
     }
 }
@@ -150,6 +159,11 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
         })?;
         let arriving =
             each(message.unpaired_arriving, "unpaired_arriving", |row| Ok((instance(row.instance)?, row.name)))?;
+        let moved_by_hand =
+            each(message.moved_by_hand, "moved_by_hand", |row| Ok((instance(row.instance)?, LogIndex(row.at))))?;
+        let sent = each(message.sent, "sent", |row| {
+            Ok((instance(row.instance)?, Sent { to: name(row.to, "to")?, at: LogIndex(row.at) }))
+        })?;
         Ok(Self {
             host: name(message.host, "host")?,
             report: required(message.report, "report")?,
@@ -160,6 +174,8 @@ impl TryFrom<pb::HostDefinitions> for HostDefinitions {
             unpaired: Added(UnpairedMigrations {
                 leaving: ids(message.unpaired_leaving, "unpaired_leaving")?,
                 arriving: sorted_map(arriving, "unpaired_arriving")?,
+                moved_by_hand: sorted_map(moved_by_hand, "moved_by_hand")?,
+                sent: sorted_map(sent, "sent")?,
             }),
         })
     }

@@ -1,7 +1,7 @@
 //! Samples of migrations of which the log knows only one end, which cluster version 7 adds.
 
-use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions, UnpairedMigrations};
-use quorumfence_machine::{Added, InstanceId, Millis, Record};
+use quorumfence_machine::definitions::{DefinitionReport, HostDefinitions, Sent, UnpairedMigrations};
+use quorumfence_machine::{Added, InstanceId, LogIndex, Millis, Record};
 
 use super::host;
 
@@ -19,6 +19,11 @@ pub(super) fn records() -> [Record; 1] {
         second_copies: Added::default(),
         reboot_drain: Added::default(),
         ended_boots: Added::default(),
-        unpaired: Added(UnpairedMigrations { leaving: [leaving].into(), arriving }),
+        unpaired: Added(UnpairedMigrations {
+            leaving: [leaving].into(),
+            arriving,
+            moved_by_hand: [(InstanceId([4; 16]), LogIndex(7))].into(),
+            sent: [(InstanceId([5; 16]), Sent { to: host(), at: LogIndex(8) })].into(),
+        }),
     })]
 }

@@ -125,6 +125,19 @@ pub struct UnpairedMigrations {
     pub leaving: BTreeSet<InstanceId>,
     /// The names of the tagged guests that are arriving and not registered. libvirt lists a start like an arrival.
     pub arriving: BTreeMap<InstanceId, String>,
+    /// Its guests that were moved by hand and that no host has run since, each with the entry that brought that news.
+    pub moved_by_hand: BTreeMap<InstanceId, LogIndex>,
+    /// Its guests that have left on the cluster's order, and that their targets do not own yet.
+    pub sent: BTreeMap<InstanceId, Sent>,
+}
+
+/// A live migration that the cluster has ordered, and that its source has completed.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Sent {
+    /// Its target.
+    pub to: HostId,
+    /// The entry with its result.
+    pub at: LogIndex,
 }
 
 /// A guest that was ordered to start on another host than the one on which it ran.

@@ -145,7 +145,6 @@ struct DriverState {
     dismissed_crashes: BTreeSet<InstanceId>,
     /// The guests whose last live migration failed because its target could not start them.
     refused_migrations: BTreeSet<InstanceId>,
-    departures: outgoing::Departures,
     /// The persistent definitions that the cluster's live migrations bring here, where they have pending edits.
     arriving: BTreeMap<InstanceId, String>,
 }
@@ -401,10 +400,7 @@ impl Hypervisor for Libvirt {
                 domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
             });
             list_as_stopped(&mut seen.dismissed_crashes, &mut domains);
-            let ran = self.memory.no_longer_running(&domains);
             let domains = self.with_memory(domains, &ending_with_host);
-            let DriverState { departures, table, .. } = &mut *seen;
-            let definitions = definitions.map(|report| departures.add_to(report, &domains, &ran, table));
             seen.definitions = definitions.map(|report| DefinitionReport { stalled_servers, ..report });
             domains
         })

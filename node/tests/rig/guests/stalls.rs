@@ -96,17 +96,22 @@ fn a_guest_whose_memory_stops_following_in_post_copy_is_down_until_it_follows_ag
     until_within(DETECTED, || site.attempt("status --check"), |(code, _)| *code == 0);
 }
 
+/// `incomplete` is the process of the copy that the migration has left on host2.
+fn runs_again_and_its_source_returns(site: &Site, incomplete: &impl std::fmt::Display) {
+    let host = site.runs_on("db", &[2, 3]);
+    site.sh(2, &format!("! kill -0 {incomplete}"));
+    until(|| site.sh(host, "virsh domtime db || true"), |said| said.starts_with("Time"));
+    site.boot(1);
+    site.wait_for_admission(1);
+}
+
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
 fn a_guest_whose_unheard_source_dies_in_post_copy_is_recovered_and_the_source_is_admitted_again() {
     let site = in_post_copy_after(CUT_OFF);
     let incomplete = qemu(&site, 2, "db");
     site.kill(1);
-    let host = site.runs_on("db", &[2, 3]);
-    site.sh(2, &format!("! kill -0 {incomplete}"));
-    until(|| site.sh(host, "virsh domtime db || true"), |said| said.starts_with("Time"));
-    site.boot(1);
-    site.wait_for_admission(1);
+    runs_again_and_its_source_returns(&site, &incomplete);
 }
 
 #[test]
@@ -124,11 +129,7 @@ fn a_guest_whose_source_dies_in_post_copy_is_down_until_the_advice_is_followed()
     // libvirt ends this copy, and may then answer that it does not find the domain.
     site.sh(2, "virsh destroy db || true");
     until(|| site.attempt("instance start db"), |(code, _)| *code == 0);
-    let host = site.runs_on("db", &[2, 3]);
-    site.sh(2, &format!("! kill -0 {incomplete}"));
-    until(|| site.sh(host, "virsh domtime db || true"), |said| said.starts_with("Time"));
-    site.boot(1);
-    site.wait_for_admission(1);
+    runs_again_and_its_source_returns(&site, &incomplete);
 }
 
 #[test]

@@ -39,7 +39,7 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
     if !matches_facts(stored, report) || state.has_news_of_definitions(id, report) {
         return true;
     }
-    if state.has_news_of_arrivals(id, report) {
+    if state.has_news_of_arrivals(id, report) || !state.found_again(id, report).is_empty() {
         return true;
     }
     if report.instances.iter().any(|listed| guest_differs(state, host, stored, report, listed)) {

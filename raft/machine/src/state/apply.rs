@@ -42,6 +42,7 @@ pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Appli
     let (reply, events) = match dispatch(state, at, command) {
         Ok((reply, mut events)) => {
             events.extend(guest::protect_all::follow(state, at, &command.change));
+            events.extend(guest::moved_by_hand::follow(state, at));
             (Ok(reply), events)
         }
         Err(Rejected::Held(Reason::StormBrake)) => {
@@ -179,7 +180,7 @@ fn dispatch(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::Placement(change) => placement::change(state, at, change),
         Change::Definitions { host, boot, report } => {
             let was_rebooting = state.is_rebooting(host);
-            let (reply, mut events) = guest::leftovers::store_report(state, host, *boot, report)?;
+            let (reply, mut events) = guest::leftovers::store_report(state, at, host, *boot, report)?;
             events.extend(placement::reboot::follow_report(state, at, host, was_rebooting));
             Ok((reply, events))
         }

@@ -13,6 +13,7 @@
 //! | `storage`, `segment_storage`, `disks`, `state_copy` | disks, TPM state and UEFI variables |
 //! | `lost_settings`, `forgotten` | old definitions that turn up again |
 //! | `leftovers` | definitions on former hosts, stale records, and snapshot records |
+//! | `moved_by_hand` | guests that were moved by hand, and that no host has run since |
 //! | `unpaired` | migrations of which the log knows only one end |
 //! | `protect_all` | segments that protect all their guests |
 //! | `restored` | guests after a restore of the cluster |
@@ -27,6 +28,7 @@ mod forgotten;
 pub(crate) mod leftovers;
 pub(super) mod lost_settings;
 pub(crate) mod migration;
+pub(super) mod moved_by_hand;
 mod outage;
 mod presence;
 pub(super) mod protect_all;

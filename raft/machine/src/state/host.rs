@@ -139,7 +139,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     }
     guest::targets::forget_outdated_refusals(state, name, before.as_ref());
     guest::leftovers::compare(state, name, report);
-    events.extend(guest::unpaired::follow_inventory(state, at, name, report));
+    events.extend(guest::unpaired::follow_inventory(state, at, name, report, before.as_ref()));
     events.extend(instance::apply_inventory(state, at, name, report, before.as_ref()));
     events.extend(monitor::record_new_failures(state, at, name, report, before.as_ref()));
     events.extend(guest::storage::change_events(state, name, before.as_ref()));

@@ -42,6 +42,7 @@ impl UnlistedHosts {
 
 fn unlisted<'a>(state: &'a State, candidates: impl Iterator<Item = &'a Host>) -> BTreeMap<HostId, LogIndex> {
     let mut requests = Vec::from_iter(recovery::inventories_to_request(state).chain(state.targets_to_list()));
+    requests.extend(state.hosts_to_search());
     for host in candidates {
         for since in unlisted_starts(state, host).into_iter().chain(recovery::stale_inventory(state, host)) {
             requests.push((&host.id, since));

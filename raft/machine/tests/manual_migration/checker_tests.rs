@@ -1,6 +1,6 @@
 //! Checker tests: a violation of each promise is detected.
 
-use quorumfence_machine::{Record, State};
+use quorumfence_machine::{Record, State, Version};
 
 use crate::host::Presence;
 use crate::scenario::Scenario;
@@ -8,7 +8,7 @@ use crate::violation::Violation;
 
 /// Plays something wrong in a cluster in which all was well; returns the violation that is detected.
 fn judge(wrong: impl FnOnce(&mut Scenario)) -> Option<Violation> {
-    let mut scenario = Scenario::new(0);
+    let mut scenario = Scenario::new(0, Version::NEWEST);
     wrong(&mut scenario);
     scenario.broken
 }
@@ -23,6 +23,15 @@ fn start(scenario: &mut Scenario) {
 fn a_second_copy_is_found() {
     let [on, beside] = ["host2", "host1"].map(|name| name.parse().expect("it is a name"));
     assert_eq!(judge(start), Some(Violation::RunsTwice { on, beside }));
+}
+
+#[test]
+fn a_copy_beside_one_outside_the_cluster_is_found() {
+    let violation = judge(|scenario| {
+        scenario.move_out();
+        start(scenario);
+    });
+    assert_eq!(violation, Some(Violation::RunsOutsideToo { on: "host2".parse().expect("it is a name") }));
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Founds an armed cluster without hosts. Nothing waits for longer than it must, and no brake holds: they have tests of
     /// their own.
-    pub(crate) fn found() -> Self {
+    pub(crate) fn found(version: Version) -> Self {
         let mut cluster = Self::default();
         let settings = Settings {
             device_deadline: Millis(100),
@@ -40,7 +40,6 @@ impl Cluster {
             ..Settings::default()
         };
         let (name, address) = ("test".into(), "127.0.0.1:1".into());
-        let version = Version::NEWEST;
         cluster.must(Change::ClusterCreate { cluster: ClusterId([9; 16]), name, address, settings, version });
         cluster.applied.0 += 1;
         cluster.state.apply_voters(cluster.applied, &BTreeSet::from(VOTERS));

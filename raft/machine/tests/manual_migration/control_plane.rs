@@ -33,6 +33,16 @@ impl Scenario {
         }
     }
 
+    /// Has a host's agent tell the log all that it knows.
+    pub(crate) fn report(&mut self, at: usize) {
+        self.beat(at);
+        self.list(at);
+        self.sessions[at].propose();
+        while self.sessions[at].has_proposed() {
+            self.commit_list(at);
+        }
+    }
+
     /// Has one of a host's lists committed.
     pub(crate) fn commit_list(&mut self, at: usize) {
         let Some(report) = self.sessions[at].commit(&mut self.rng) else { return };
@@ -189,6 +199,7 @@ impl Scenario {
         let last = self.home.map(|(last, boot)| (self.machines[last].host.clone(), boot));
         let last = last.filter(|(host, boot)| !is_proven_over(&self.cluster.state, host, *boot));
         match (beside, last) {
+            _ if self.is_outside => self.record_violation(Violation::RunsOutsideToo { on }),
             (Some(beside), _) => self.record_violation(Violation::RunsTwice { on, beside }),
             (None, Some((last, _))) => self.record_violation(Violation::StartedBeforeProof { on, last }),
             (None, None) => {}

@@ -1,9 +1,10 @@
 //! Convergence phase: faults stop, so the instance must run again and the log must stop growing.
 
+use quorumfence_machine::desired::OutageCause;
 use quorumfence_machine::{Change, HostId, Millis, Reason, decide};
 
 use crate::cluster::VOTERS;
-use crate::host::Machine;
+use crate::host::{INSTANCE, Machine};
 use crate::scenario::Scenario;
 use crate::violation::Violation;
 
@@ -31,7 +32,7 @@ impl Scenario {
             }
         }
         self.run_until_quiet(Self::round);
-        if !self.runs() && self.reasons().is_empty() {
+        if !self.runs() && !self.calls_a_person() && self.reasons().is_empty() {
             self.record_violation(Violation::Forgotten { is_explained: false });
         }
         for _ in 0..self.machines.len() {
@@ -40,7 +41,7 @@ impl Scenario {
             self.apply(Change::HostConfirmDead { host, reason: "it is off".into(), boot: None });
             self.run_until_quiet(Self::round);
         }
-        if !self.runs() && self.machines.iter().any(|machine| machine.boot.is_some()) {
+        if !self.runs() && !self.calls_a_person() && self.machines.iter().any(|machine| machine.boot.is_some()) {
             self.record_violation(Violation::Forgotten { is_explained: true });
         }
     }
@@ -63,12 +64,7 @@ impl Scenario {
     fn round(&mut self) {
         self.cluster.now = self.cluster.now + ROUND;
         for at in 0..self.machines.len() {
-            self.beat(at);
-            self.list(at);
-            self.sessions[at].propose();
-            while self.sessions[at].has_proposed() {
-                self.commit_list(at);
-            }
+            self.report(at);
         }
         self.finish_move();
         for controller in VOTERS {
@@ -82,6 +78,14 @@ impl Scenario {
 
     fn runs(&self) -> bool {
         self.machines.iter().any(Machine::runs)
+    }
+
+    /// Returns whether the instance is reported as down, because it may have left the cluster (rule 90).
+    fn calls_a_person(&self) -> bool {
+        let outage = self.cluster.state.desired_state(&INSTANCE).and_then(|desired| desired.outage.as_ref());
+        let cause = outage.map(|outage| outage.cause);
+        let may_leave = self.cluster.state.guards_disks();
+        may_leave && matches!(cause, Some(OutageCause::MigratedAway | OutageCause::LostInMigration))
     }
 
     /// Returns why the leader lets the instance wait.

@@ -126,6 +126,21 @@ impl Scenario {
         self.cluster.trace(|| format!("vm1 has moved from {from} to {to}"));
     }
 
+    /// Moves the instance out of the cluster. Its source is heard meanwhile, and all others may be silent or late. The
+    /// migration is too quick for the source to report it before its end.
+    pub(crate) fn move_out(&mut self) {
+        let is_heard = |machine: &Machine| machine.heard().is_some() && !machine.is_stuck && machine.held.is_none();
+        let Some(from) = self.machines.iter().position(|machine| machine.runs() && is_heard(machine)) else { return };
+        self.report(from);
+        if self.migration.is_some() {
+            return;
+        }
+        (self.machines[from].copy, self.machines[from].has_left) = (Presence::Absent, true);
+        self.is_outside = true;
+        self.cluster.trace(|| format!("vm1 has left the cluster from {}", self.machines[from].host));
+        self.report(from);
+    }
+
     pub(crate) fn give_the_move_up(&mut self) {
         if self.migration.is_some() {
             self.cluster.trace(|| "the move fails".into());

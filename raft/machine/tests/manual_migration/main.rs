@@ -35,12 +35,16 @@ use std::fmt::Write as _;
 use std::io::Write as _;
 use std::ops::Range;
 
+use quorumfence_machine::Version;
 #[cfg(doc)]
 use quorumfence_machine::{State, decide};
 use scenario::Scenario;
 
 /// The stories of a usual run: some four seconds of one core without optimisation.
 const SEEDS: Range<u64> = 0..400;
+
+/// Seeds that have started the instance while it ran outside the cluster. A usual run adds them.
+const KEPT: [u64; 9] = [902, 2662, 3902, 5762, 7582, 8850, 18844, 22812, 26416];
 
 /// Seeds that a failure names beside the shortest story.
 const NAMED_MAX: usize = 20;
@@ -50,15 +54,15 @@ fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.into_string().expect("it is a text"))
 }
 
-fn seeds() -> Range<u64> {
-    let Some(range) = variable("MIGRATION_SEEDS") else { return SEEDS };
+fn seeds() -> Vec<u64> {
+    let Some(range) = variable("MIGRATION_SEEDS") else { return SEEDS.chain(KEPT).collect() };
     let ends = range.split_once("..").and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
-    ends.expect("MIGRATION_SEEDS is a range such as 1000..50000")
+    Vec::from_iter(ends.expect("MIGRATION_SEEDS is a range such as 1000..50000"))
 }
 
 /// Plays the story of a seed once more and tells it.
-fn story(seed: u64) -> String {
-    let mut scenario = Scenario::new(seed);
+fn story(seed: u64, version: Version) -> String {
+    let mut scenario = Scenario::new(seed, version);
     scenario.cluster.story = Some(Vec::new());
     scenario.play();
     let lines = scenario.cluster.story.unwrap_or_default();
@@ -67,18 +71,28 @@ fn story(seed: u64) -> String {
 
 #[test]
 fn manually_migrated_guest_never_runs_twice_and_is_recovered() {
+    play_stories(Version(6));
+}
+
+/// From cluster version 7 on it may also be moved out of the cluster, and so a lost migration needs a person.
+#[test]
+fn manually_migrated_guest_never_runs_twice_and_is_recovered_or_reported() {
+    play_stories(Version::NEWEST);
+}
+
+fn play_stories(version: Version) {
     let one = variable("MIGRATION_SEED").map(|seed| seed.parse().expect("MIGRATION_SEED is a number"));
     if let Some(seed) = one {
-        std::io::stderr().write_all(story(seed).as_bytes()).expect("somebody reads the story");
+        std::io::stderr().write_all(story(seed, version).as_bytes()).expect("somebody reads the story");
     }
     let mut failures = Vec::new();
-    for seed in one.map_or_else(seeds, |seed| seed..seed + 1) {
-        let mut scenario = Scenario::new(seed);
+    for seed in one.map_or_else(seeds, |seed| vec![seed]) {
+        let mut scenario = Scenario::new(seed, version);
         scenario.play();
         failures.extend(scenario.broken.map(|broken| (scenario.cluster.applied, seed, broken)));
     }
     let Some((_, shortest, _)) = failures.iter().min_by_key(|(entries, seed, _)| (*entries, *seed)) else { return };
-    let mut message = if one.is_some() { String::new() } else { story(*shortest) };
+    let mut message = if one.is_some() { String::new() } else { story(*shortest, version) };
     for (_, seed, broken) in failures.iter().take(NAMED_MAX) {
         writeln!(message, "seed {seed}: {broken}").expect("a text takes all");
     }

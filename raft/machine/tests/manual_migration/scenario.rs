@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorumfence_machine::{BootId, Change, Millis, Reply};
+use quorumfence_machine::{BootId, Change, Millis, Reply, Version};
 
 use crate::cluster::{Cluster, VOTERS};
 use crate::faults::Migration;
@@ -29,6 +29,8 @@ pub(crate) struct Scenario {
     pub(crate) migration: Option<Migration>,
     /// The host and boot that ran the instance last; `None` once it was stopped there.
     pub(crate) home: Option<(usize, BootId)>,
+    /// Whether the instance has left for a host outside the cluster, where it runs for good.
+    pub(crate) is_outside: bool,
     pub(crate) boots: u64,
     pub(crate) rng: Rng,
     pub(crate) profile: Profile,
@@ -43,21 +45,25 @@ pub(crate) struct Profile {
     deaths: usize,
     moves: usize,
     cuts: usize,
+    /// Whether the instance may be moved out of the cluster.
+    leaves: bool,
 }
 
 impl Scenario {
     /// Three to five hosts that are up; the first runs the instance.
-    pub(crate) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64, version: Version) -> Self {
         let mut rng = Rng::of(seed);
         let hosts = 3 + rng.below(3);
-        let profile = Profile { deaths: 1 + rng.below(6), moves: 1 + rng.below(4), cuts: 1 + rng.below(30) };
+        let leaves = version >= Version::GUARDS_DISKS && seed.is_multiple_of(2);
+        let profile = Profile { deaths: 1 + rng.below(6), moves: 1 + rng.below(4), cuts: 1 + rng.below(30), leaves };
         let mut scenario = Self {
-            cluster: Cluster::found(),
+            cluster: Cluster::found(version),
             machines: Vec::new(),
             sessions: Vec::new(),
             proposed: VecDeque::new(),
             migration: None,
             home: None,
+            is_outside: false,
             boots: 0,
             rng,
             profile,
@@ -111,6 +117,7 @@ impl Scenario {
             39 if self.rng.one_in(self.profile.cuts) => self.cut_off(at),
             40 if self.rng.one_in(2) => self.get_stuck(at),
             41..=43 if self.rng.one_in(self.profile.moves) => self.begin_to_move(at),
+            44 if self.profile.leaves && self.rng.one_in(8) => self.move_out(),
             44..=47 => self.finish_move(),
             48 if self.rng.one_in(3) => self.give_the_move_up(),
             49 if self.rng.one_in(3) => self.maintain(at),

@@ -9,6 +9,8 @@ use quorumfence_machine::{BootId, HostId, InvariantViolation, Stage, State};
 pub(crate) enum Violation {
     /// S1: the instance began to run on a host while it ran on another.
     RunsTwice { on: HostId, beside: HostId },
+    /// S1: it began to run on a host after it had left the cluster.
+    RunsOutsideToo { on: HostId },
     /// S2: it was started before the boot that had it last was proven over.
     StartedBeforeProof { on: HostId, last: HostId },
     /// L2: it runs nowhere, and the leader names no reason, or a person has done what was asked.
@@ -23,6 +25,7 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::RunsTwice { on, beside } => write!(f, "S1, vm1 is started on {on} while it runs on {beside}"),
+            Self::RunsOutsideToo { on } => write!(f, "S1, vm1 is started on {on} while it runs outside the cluster"),
             Self::StartedBeforeProof { on, last } => {
                 write!(f, "S2, vm1 is started on {on} before {last} is proven over")
             }

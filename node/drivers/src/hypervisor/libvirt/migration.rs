@@ -42,7 +42,6 @@ impl Libvirt {
         let (sender, receiver) = oneshot::channel();
         let files = self.files.clone().filter(|_| with_snapshots);
         let moving_records = Arc::clone(&self.moving_records);
-        let seen = Arc::clone(&self.seen);
         let started = thread::Builder::new().name("libvirt-migrate".into()).spawn(move || {
             let is_over = || sender.is_closed() || Instant::now() >= until;
             let outcome = link.execute(Call::Change, until, |session| {
@@ -51,7 +50,6 @@ impl Libvirt {
                     Some(files) => with_records(session.connect(), instance, files, &moving_records, migrate),
                     None => migrate(),
                 }
-                .inspect(|()| lock(&seen).departures.note_ordered(instance))
                 .inspect_err(remember)
             });
             drop(permit);

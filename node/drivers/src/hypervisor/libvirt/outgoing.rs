@@ -1,19 +1,17 @@
 //! Finds the guests that a migration is taking away, whoever has begun it. libvirt calls no hook on the source.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::{c_int, c_ulonglong};
 use std::ptr;
 use std::time::{Duration, Instant};
 
-use quorumfence_machine::definitions::DefinitionReport;
-use quorumfence_machine::{GuardTable, InstanceId, InstanceState, Location, Millis};
+use quorumfence_machine::{InstanceId, InstanceState, Millis};
 use virt::domain::{Domain as Guest, DomainPausedReason, DomainStateReason};
 use virt::enumutil::Enum;
 use virt::error::Error;
 use virt::sys;
 
 use super::inventory::Reading;
-use crate::order::Domain;
 
 /// A guest that a migration holds up for this long is down. The switch of a live migration takes under a second.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -41,42 +39,6 @@ pub(super) enum Outgoing {
 pub(super) struct Progress {
     pub(super) elapsed: Millis,
     bytes_sent: u64,
-}
-
-/// Finds the migrations that have ended unseen: quick ones, and those that ran while the agent was stopped.
-#[derive(Debug, Default)]
-pub(super) struct Departures {
-    /// The guests that have left on the cluster's order. The cluster knows their targets.
-    ordered: BTreeSet<InstanceId>,
-}
-
-impl Departures {
-    pub(super) fn note_ordered(&mut self, id: InstanceId) {
-        self.ordered.insert(id);
-    }
-
-    /// Adds the guests that have left by hand as leaving, until another host owns them. The guests in `ran` were running
-    /// in the previous inventory.
-    pub(super) fn add_to(
-        &mut self,
-        mut report: DefinitionReport,
-        listed: &[Domain],
-        ran: &BTreeSet<InstanceId>,
-        table: &GuardTable,
-    ) -> DefinitionReport {
-        let has_not_returned =
-            |domain: &Domain| matches!(domain.state, InstanceState::Migrated | InstanceState::Moving);
-        self.ordered.retain(|id| listed.iter().any(|domain| domain.instance == *id && has_not_returned(domain)));
-        let departed = listed.iter().filter(|domain| domain.state == InstanceState::Migrated);
-        for id in departed.map(|domain| domain.instance).filter(|id| !self.ordered.contains(id)) {
-            let Some(known) = table.guests.get(&id).filter(|known| known.protected) else { continue };
-            // A guest that is given back to this host is still listed as migrated until it starts.
-            if known.location == Location::Migrated || ran.contains(&id) {
-                report.leaving.entry(id).or_default();
-            }
-        }
-        report
-    }
 }
 
 /// How a migration keeps a guest from running.
@@ -197,48 +159,10 @@ fn progress(guest: &Guest) -> Result<Option<Progress>, Error> {
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::Ownership;
-
     use super::DomainPausedReason::{Migration, PostCopy};
-    use super::*;
+    use super::{Duration, InstanceId, Instant, LONG_PAUSE, Outgoing, Pauses, Progress, STUCK_POST_COPY};
 
     const DB: InstanceId = InstanceId([1; 16]);
-
-    fn is_leaving(departures: &mut Departures, state: InstanceState, ran: &[InstanceId], location: Location) -> bool {
-        let listed = Domain {
-            instance: DB,
-            name: "db".into(),
-            state,
-            definition: "<domain/>".into(),
-            ha_enabled: true,
-            priority: 0,
-            memory_mib: 64,
-            autostart: Default::default(),
-            details: Default::default(),
-        };
-        let known = Ownership { protected: true, location, ..Ownership::default() };
-        let table = GuardTable { guests: [(DB, known)].into(), ..GuardTable::default() };
-        let ran = ran.iter().copied().collect();
-        departures.add_to(DefinitionReport::default(), &[listed], &ran, &table).leaving.contains_key(&DB)
-    }
-
-    #[test]
-    fn a_guest_that_has_left_by_hand_is_leaving_until_another_host_owns_it() {
-        let departures = &mut Departures::default();
-        assert!(is_leaving(departures, InstanceState::Migrated, &[DB], Location::Here));
-        assert!(is_leaving(departures, InstanceState::Migrated, &[], Location::Migrated));
-        assert!(!is_leaving(departures, InstanceState::Migrated, &[], Location::Elsewhere("host2".parse().unwrap())));
-        assert!(!is_leaving(departures, InstanceState::Migrated, &[], Location::Here));
-    }
-
-    #[test]
-    fn an_order_explains_only_one_departure() {
-        let departures = &mut Departures::default();
-        departures.note_ordered(DB);
-        assert!(!is_leaving(departures, InstanceState::Migrated, &[DB], Location::Migrated));
-        assert!(!is_leaving(departures, InstanceState::Running, &[], Location::Here));
-        assert!(is_leaving(departures, InstanceState::Migrated, &[DB], Location::Here));
-    }
 
     #[test]
     fn a_pause_counts_while_libvirt_does_not_answer_and_until_the_guest_runs() {

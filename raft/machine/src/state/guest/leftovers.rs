@@ -45,6 +45,9 @@ pub(in crate::state) enum Group {
     AnyStale,
     /// This host is to release file locks of one of its boots.
     ReleasedBy(HostId),
+    /// This guest of it was moved by hand, and no host has run it since.
+    MovedByHand(InstanceId),
+    AnyMovedByHand,
 }
 
 impl Grouped<Group> for HostDefinitions {
@@ -57,6 +60,10 @@ impl Grouped<Group> for HostDefinitions {
         }
         let helpers = BTreeSet::from_iter(self.ended_boots.iter().flat_map(|ended| &ended.helpers));
         groups.extend(helpers.into_iter().cloned().map(Group::ReleasedBy));
+        groups.extend(self.unpaired.moved_by_hand.keys().copied().map(Group::MovedByHand));
+        if !self.unpaired.moved_by_hand.is_empty() {
+            groups.push(Group::AnyMovedByHand);
+        }
         groups.into_iter().chain(stale)
     }
 }
@@ -211,6 +218,7 @@ impl State {
 /// Stores what an agent reports beside its inventory.
 pub(in crate::state) fn store_report(
     state: &mut State,
+    at: LogIndex,
     host: &HostId,
     boot: BootId,
     report: &DefinitionReport,
@@ -220,7 +228,7 @@ pub(in crate::state) fn store_report(
         return Err(Rejected::WrongBoot(host.clone()));
     }
     let known = state.definitions_on(host).map(|row| row.report.stopped_copies.clone()).unwrap_or_default();
-    super::unpaired::note_leaving(state, host, report);
+    super::unpaired::note_leaving(state, at, host, report);
     state.edit_definitions(host, |row| row.report.clone_from(report));
     for server in report.stopped_copies.difference(&known) {
         second_copies::note(state, host, *server);
@@ -286,8 +294,7 @@ pub(in crate::state) fn target_lost(state: &mut State, id: InstanceId, target: &
 /// Notes which disks the definition has that a guest leaves on its owner, before it migrates or moves to `to`.
 ///
 /// That host may become the target of a recovery and die before it starts the guest. Its old disks are no news then.
-pub(in crate::state) fn note_move(state: &mut State, id: InstanceId, to: &HostId) {
-    super::unpaired::hand_over(state, id, to);
+pub(super) fn note_move(state: &mut State, id: InstanceId, to: &HostId) {
     let Some(guest) = state.instance(&id).filter(|guest| state.guards_disks() && guest.owner != *to) else { return };
     let has_disks = |details: &&GuestDetails| details.disks_digest.is_some() && !details.transient;
     let Some(recorded) = guest.details.as_deref().filter(has_disks).map(RecordedDisks::of) else { return };

@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 
-use super::{ForgottenGuest, is_in_service, migration, restored, targets, unprotected};
+use super::{ForgottenGuest, is_in_service, migration, moved_by_hand, restored, targets, unpaired, unprotected};
 use crate::event::Event;
 use crate::guest::{
     Correction, Crashes, GuestAction, GuestEvent, GuestRequest, PRIORITY_MAX, RESTARTS_MAX, RequestResult, TagChange,
@@ -60,6 +60,9 @@ impl Instance {
 /// Accepts or rejects a request from an operator, a drain or a restore.
 pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction) -> Effect {
     let effect = accept(state, at, id, action)?;
+    if *action == GuestAction::Start {
+        moved_by_hand::end(state, id);
+    }
     desired::requested(state, id, action);
     Ok(effect)
 }
@@ -354,7 +357,7 @@ fn apply_success(state: &mut State, id: InstanceId, position: usize, host: &Host
             if guest.recovery.is_some() || !is_at_rest {
                 return None;
             }
-            super::leftovers::note_move(state, id, host);
+            unpaired::hand_over(state, at, id, host);
             return Some(state.instances.get_mut(&id)?.hand_over(host.clone(), at, awaits_start));
         }
         if *migration.is_offline {
@@ -370,7 +373,12 @@ fn apply_success(state: &mut State, id: InstanceId, position: usize, host: &Host
     }
     let request = guest.tracking.requests.remove(position);
     guest.tracking.failure.clear();
-    Some(guest.event(GuestEvent::Done(request.action)))
+    let target = request.action.migration().map(|migration| migration.to.clone());
+    let done = guest.event(GuestEvent::Done(request.action));
+    if let Some(target) = target {
+        unpaired::note_sent(state, at, id, host, target);
+    }
+    Some(done)
 }
 
 /// Removes a guest that runs nowhere from the registry, or a server of Nova from the list of those that are down.

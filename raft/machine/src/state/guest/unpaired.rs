@@ -9,24 +9,27 @@
 //!
 //! | the host has reported | this is noted until |
 //! | --- | --- |
-//! | that its protected guest is leaving | it reports that the guest has stayed, or another host owns the guest |
+//! | that its protected guest is leaving | it reports that the guest has stayed, another host owns the guest, or its boot ends |
 //! | a tagged guest that is not registered, as starting or arriving | the guest is registered, or no longer listed so |
+//!
+//! Once a leaving guest has gone, `moved_by_hand` follows it.
 //!
 //! Invariant: a guest that is noted when its host's boot ends is neither started nor forgotten. It counts as migrated
 //! away, and is down until a host reports it or an operator starts or stops it. A report that merely omits a guest drops
 //! no note: the agent may have restarted, or libvirt may not have answered. Nor does the death of a host with an
 //! unfinished copy start the guest; see `recovery/claim/resolution.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::{leftovers, moved_by_hand};
 use crate::added::Added;
 use crate::command::{AgentReport, InstanceReport};
-use crate::definitions::{DefinitionReport, UnpairedMigrations};
+use crate::definitions::{DefinitionReport, Sent};
 use crate::event::Event;
 use crate::id::{BootId, HostId, InstanceId};
 use crate::outcome::InstanceState;
-use crate::state::{Instance, State, desired, instance, recovery};
+use crate::state::{AgentFacts, Instance, State, desired, instance, recovery};
 use crate::token::LogIndex;
 
 impl State {
@@ -40,9 +43,29 @@ impl State {
         self.definitions_on(host).map_or(!listed.is_empty(), |row| row.unpaired.arriving != listed)
     }
 
-    /// Returns whether a guest may have left its owner for a host of which the log knows nothing.
+    /// Returns whether a guest may have left for a host of which the log knows nothing.
     pub(crate) fn may_have_left(&self, guest: &Instance) -> bool {
-        self.definitions_on(&guest.owner).is_some_and(|row| row.unpaired.leaving.contains(&guest.id))
+        let has_left_by_hand = self.guards_disks() && guest.left_at.is_some() && self.sent_to(guest).is_none();
+        has_left_by_hand || self.is_leaving(&guest.owner, guest.id) || self.is_moved_by_hand(guest.id)
+    }
+
+    /// Returns the host to which the cluster is migrating a guest, or has migrated it before the inventories show that.
+    pub(in crate::state) fn sent_to<'a>(&'a self, guest: &'a Instance) -> Option<&'a HostId> {
+        if let Some(migration) = guest.migration() {
+            return migration.target_ready.then_some(&migration.to);
+        }
+        let sent = self.definitions_on(&guest.owner)?.unpaired.sent.get(&guest.id)?;
+        // An order explains one departure only.
+        (guest.token.0 <= sent.at && !guest.was_seen_since(sent.at)).then_some(&sent.to)
+    }
+
+    /// Returns whether the cluster has ordered a guest's migration away from this host.
+    pub(super) fn is_sent_from(&self, guest: &Instance, source: &HostId) -> bool {
+        guest.owner == *source && self.sent_to(guest).is_some()
+    }
+
+    fn is_leaving(&self, host: &HostId, id: InstanceId) -> bool {
+        self.definitions_on(host).is_some_and(|row| row.unpaired.leaving.contains(&id))
     }
 
     fn unregistered_arrivals(&self, report: &AgentReport) -> BTreeMap<InstanceId, String> {
@@ -57,27 +80,43 @@ impl State {
     }
 }
 
+/// Keeps the target of a migration that the cluster has ordered, and that the guest's owner has completed.
+pub(super) fn note_sent(state: &mut State, at: LogIndex, id: InstanceId, owner: &HostId, to: HostId) {
+    if state.guards_disks() {
+        state.edit_definitions(owner, |row| row.unpaired.sent.extend([(id, Sent { to, at })]));
+    }
+}
+
 /// Takes the guests that a host reports as leaving. This must come before that report replaces the last one.
-pub(super) fn note_leaving(state: &mut State, host: &HostId, report: &DefinitionReport) {
+pub(super) fn note_leaving(state: &mut State, at: LogIndex, host: &HostId, report: &DefinitionReport) {
     let known = state.definitions_on(host);
-    let facts = state.host(host).and_then(|host| host.agent.as_ref());
-    // A guest can leave a host before the log has made that host its owner.
-    let may_be_here = |guest: &Instance| {
-        guest.owner == *host
-            || report.leaving.contains_key(&guest.id)
-            || facts.is_some_and(|facts| facts.running.contains(&guest.id))
-    };
     let mut noted = known.map(|row| row.unpaired.leaving.clone()).unwrap_or_default();
-    noted.retain(|id| state.instance(id).is_some_and(may_be_here) && !report.stayed.contains(id));
+    noted.retain(|id| !report.stayed.contains(id));
     for (id, elapsed) in report.leaving.iter() {
         // An agent that cannot read libvirt repeats its last report.
         let is_new = known.is_none_or(|row| row.report.leaving.get(id) != Some(elapsed));
-        let is_moved_by_hand = state.instance(id).is_some_and(|guest| guest.migration().is_none());
-        if is_new && is_moved_by_hand {
+        if is_new && state.instance(id).is_some_and(|guest| !state.is_sent_from(guest, host)) {
             noted.insert(*id);
         }
     }
     state.edit_definitions(host, |row| row.unpaired.leaving = noted);
+    drop_outdated_notes(state, at, host);
+}
+
+/// Drops a host's notes of the guests that it neither owns nor lists. One that was leaving it has gone.
+fn drop_outdated_notes(state: &mut State, at: LogIndex, host: &HostId) {
+    let Some(row) = state.definitions_on(host).filter(|row| !row.unpaired.is_unset()) else { return };
+    let facts = state.host(host).and_then(|host| host.agent.as_ref());
+    let own = |id: &InstanceId| state.instance(id).filter(|guest| guest.owner == *host);
+    // A guest can leave a host before the log has made that host its owner.
+    let may_be_here = |id: &InstanceId| own(id).is_some() || facts.is_some_and(|facts| facts.running.contains(id));
+    let (leaving, gone): (BTreeSet<_>, BTreeSet<_>) = row.unpaired.leaving.iter().copied().partition(may_be_here);
+    let mut sent = row.unpaired.sent.clone();
+    sent.retain(|id, _| own(id).is_some_and(|guest| state.sent_to(guest).is_some()));
+    state.edit_definitions(host, |row| (row.unpaired.leaving, row.unpaired.sent) = (leaving, sent));
+    for id in gone {
+        moved_by_hand::note(state, at, id, host);
+    }
 }
 
 /// Follows the migrations in an inventory. This must come before the inventory changes the guests' records.
@@ -86,7 +125,13 @@ pub(in crate::state) fn follow_inventory(
     at: LogIndex,
     host: &HostId,
     report: &AgentReport,
+    before: Option<&AgentFacts>,
 ) -> Vec<Event> {
+    if !state.guards_disks() {
+        return Vec::new();
+    }
+    moved_by_hand::follow_inventory(state, at, host, report, before);
+    drop_outdated_notes(state, at, host);
     if !state.has_news_of_arrivals(host, report) {
         return Vec::new();
     }
@@ -104,26 +149,39 @@ pub(in crate::state) fn follow_inventory(
     register_as_missing(state, at, host, failed)
 }
 
-/// Ends the note of a guest that is about to get another owner.
-///
-/// Unless the log has the guest's departure, the new owner's inventory may be from an earlier stay. That owner then
-/// inherits the note, and ends it by reporting that the guest has stayed.
-pub(super) fn hand_over(state: &mut State, id: InstanceId, to: &HostId) {
-    let Some(guest) = state.instance(&id).filter(|guest| guest.owner != *to && state.may_have_left(guest)) else {
-        return;
-    };
-    let (from, has_left) = (guest.owner.clone(), guest.left_at.is_some());
-    state.edit_definitions(&from, |row| row.unpaired.leaving.retain(|noted| *noted != id));
-    if !has_left {
-        state.edit_definitions(to, |row| row.unpaired.leaving.extend([id]));
+/// Prepares the notes about a guest that has moved to another host, and is about to get that owner.
+pub(in crate::state) fn hand_over(state: &mut State, at: LogIndex, id: InstanceId, to: &HostId) {
+    leftovers::note_move(state, id, to);
+    let Some(guest) = state.instance(&id).filter(|guest| guest.owner != *to) else { return };
+    let former = guest.owner.clone();
+    // Unless the log has the guest's departure, the new owner's inventory may be from an earlier stay.
+    if state.is_leaving(&former, id) && guest.left_at.is_none() {
+        moved_by_hand::note(state, at, id, &former);
     }
+    state.edit_definitions(&former, |row| {
+        row.unpaired.leaving.remove(&id);
+        row.unpaired.sent.remove(&id);
+    });
+}
+
+/// Counts a guest as migrated away, and as down until a host reports it or an operator decides.
+pub(in crate::state) fn leave_to_a_person(state: &mut State, at: LogIndex, id: InstanceId) {
+    if let Some(guest) = state.instances.get_mut(&id) {
+        guest.state = InstanceState::Migrated;
+        guest.left_at = Some(at);
+    }
+    desired::lose_in_migration(state, id);
 }
 
 /// Leaves the noted guests of a boot that has ended to a person, unless another host runs them. This must come before
 /// their recoveries are opened.
 pub(in crate::state) fn boot_ended(state: &mut State, at: LogIndex, host: &HostId, boot: Option<BootId>) -> Vec<Event> {
     let Some(row) = state.definitions_on(host).filter(|row| !row.unpaired.is_unset()) else { return Vec::new() };
-    let noted = row.unpaired.0.clone();
+    let mut noted = row.unpaired.0.clone();
+    for id in &noted.leaving {
+        moved_by_hand::note(state, at, *id, host);
+    }
+    noted.leaving.extend(noted.moved_by_hand.keys());
     let is_own = |guest: &Instance| guest.owner == *host && guest.ha_enabled && guest.recovery.is_none();
 
     let mut events = Vec::new();
@@ -148,17 +206,13 @@ pub(in crate::state) fn boot_ended(state: &mut State, at: LogIndex, host: &HostI
         }
     }
     for id in left {
-        if let Some(guest) = state.instances.get_mut(id) {
-            guest.state = InstanceState::Migrated;
-            guest.left_at = Some(at);
-        }
-        desired::lose_in_migration(state, *id);
+        leave_to_a_person(state, at, *id);
     }
 
-    // These notes outlast the boot, because a host with an unfinished copy may die later.
-    let is_missing = |guest: &Instance| is_own(guest) && guest.state == InstanceState::Migrated;
-    let leaving = noted.leaving.into_iter().filter(|id| state.instance(id).is_some_and(is_missing)).collect();
-    state.edit_definitions(host, |row| row.unpaired = Added(UnpairedMigrations { leaving, arriving: BTreeMap::new() }));
+    state.edit_definitions(host, |row| {
+        row.unpaired.leaving.clear();
+        row.unpaired.arriving.clear();
+    });
     events.extend(register_as_missing(state, at, host, noted.arriving));
     events
 }

@@ -121,7 +121,7 @@ fn apply_listed_guest(state: &mut State, at: LogIndex, sender: &Sender<'_>, list
     let owner = known.owner.clone();
     if has_migrated_to_sender(state, sender, known, listed) {
         let mut events = vec![Event::InstanceMoved { instance: listed.id, from: owner, to: sender.id.clone() }];
-        guest::leftovers::note_move(state, listed.id, sender.id);
+        guest::unpaired::hand_over(state, at, listed.id, sender.id);
         events.extend(update_record(state, at, listed, sender.report.as_of));
         if let Some(guest) = state.instances.get_mut(&listed.id) {
             guest.set_owner(sender.id.clone(), Token(at));
@@ -301,6 +301,8 @@ fn record_sighting(state: &mut State, at: LogIndex, listed: &InstanceReport, as_
         guest.left_at = None;
     } else if guest.left_at.is_none() {
         guest.left_at = Some(at);
+        let owner = guest.owner.clone();
+        guest::moved_by_hand::note(state, at, listed.id, &owner);
     }
 }
 
@@ -379,7 +381,7 @@ pub(in crate::state) fn transfer_to_confirmed_hosts(
 /// Gives a guest to the host that runs it, or that ran it last. Returns an event if that is another host than before.
 pub(in crate::state) fn transfer(state: &mut State, at: LogIndex, id: InstanceId, to: HostId) -> Option<Event> {
     guest::leftovers::arrived(state, id, &to);
-    guest::leftovers::note_move(state, id, &to);
+    guest::unpaired::hand_over(state, at, id, &to);
     let guest = state.instances.get_mut(&id)?;
     let from = guest.owner.clone();
     guest.set_owner(to.clone(), Token(at));

@@ -1,9 +1,7 @@
 //! Causes, deadlines, and the present state of guests.
 
 use super::*;
-use crate::added::Added;
 use crate::command::Change;
-use crate::definitions::DefinitionReport;
 use crate::event::Event;
 use crate::guest::GuestEvent;
 use crate::health::GuestState;
@@ -68,19 +66,20 @@ fn the_end_of_a_migration_is_no_double_run_unless_it_lasts_and_a_second_start_is
 
 #[test]
 fn a_guest_that_has_migrated_away_has_a_grace_unless_no_host_was_known_as_its_target() {
-    for was_seen_leaving in [false, true] {
+    for has_target in [false, true] {
         let mut site = Site::new();
-        if was_seen_leaving {
-            let leaving = Added([(instance(FIRST), Millis::ZERO)].into());
-            let report = DefinitionReport { leaving, ..DefinitionReport::default() };
-            site.rig.ok(Change::Definitions { host: host(1), boot: boot(1), report });
+        if has_target {
+            let mut report = Rig::list(2, &[FIRST]);
+            *report.details = Some(Arc::default());
+            report.instances[0].state = InstanceState::Moving;
+            site.rig.ok(Change::AgentReport { host: host(2), report });
         }
         let mut report = Rig::list(1, &[FIRST]);
         *report.details = Some(Arc::default());
         report.instances[0].state = InstanceState::Migrated;
         *report.instances[0].details = Some(Arc::default());
         site.rig.ok(Change::AgentReport { host: host(1), report });
-        assert_eq!(site.found(Code::Down)[0].needs_person(), was_seen_leaving);
+        assert_eq!(site.found(Code::Down)[0].needs_person(), !has_target);
         assert!(site.wait(90).found(Code::Down)[0].needs_person());
     }
 }

@@ -10,6 +10,7 @@
 //! | A stored inventory confirms that another host runs the guest.                | Moved      |
 //! | Some host may still run the guest.                                           | stays open |
 //! | It was being migrated by hand, and nothing shows that it ever arrived.       | Ended      |
+//! | It was being migrated by hand, and the dead host had seen it arrive.         | Missing    |
 //! | The owner says that the guest migrated away, and some host has not reported. | stays open |
 //! | The owner says that the guest migrated away, and no host has it.             | Died       |
 //! | The guest is gone, and the dead host had seen it arrive.                     | Died       |
@@ -35,6 +36,8 @@ enum Resolution {
     Survived,
     /// Nothing shows that the guest ever ran on the dead host, so it is not recovered.
     Ended,
+    /// The guest ran on the dead host, but may have been moved on by hand. A person decides.
+    Missing,
     /// This host runs the guest, and becomes its owner.
     Moved(HostId),
     /// The guest died with the host, and is recovered.
@@ -128,9 +131,10 @@ impl Claim<'_> {
         }
 
         // No host lists the guest.
-        if self.arrival == Arrival::Uncertain && state.may_have_left(self.guest) {
-            // The dead host's copy may be left over, while a later migration took the guest out of the cluster (rule 90).
-            return Some(Resolution::Ended);
+        if self.may_have_gone_elsewhere(state) {
+            // The dead host's copy may be left over, or its inventory from an earlier stay, while a later migration took the
+            // guest out of the cluster (rule 90).
+            return Some(if self.arrival == Arrival::Seen { Resolution::Missing } else { Resolution::Ended });
         }
         let state_on_owner = owners_report.and_then(|report| reported_state(report, id));
         if self.has_left_owner() || state_on_owner == Some(InstanceState::Migrated) {
@@ -144,6 +148,12 @@ impl Claim<'_> {
             Arrival::Seen => Some(Resolution::Died(self.to_record())),
             Arrival::Uncertain => Some(Resolution::Ended),
         }
+    }
+
+    /// Returns whether a migration may have taken the guest away that the cluster did not send to the dead host.
+    fn may_have_gone_elsewhere(&self, state: &State) -> bool {
+        let is_sent_elsewhere = state.sent_to(self.guest).is_some_and(|target| target != self.dead_host);
+        state.may_have_left(self.guest) || (state.guards_disks() && self.has_left_owner() && is_sent_elsewhere)
     }
 
     /// Returns the incoming report if it is the owner's, from a boot that may own guests.
@@ -225,6 +235,10 @@ fn apply_resolutions(state: &mut State, at: LogIndex, resolved: Vec<(InstanceId,
         match resolution {
             Resolution::Survived | Resolution::Ended => drop_claims(state, id),
             Resolution::Moved(host) => events.extend(transfer(state, at, id, host)),
+            Resolution::Missing => {
+                drop_claims(state, id);
+                guest::unpaired::leave_to_a_person(state, at, id);
+            }
             Resolution::Died(death) => events.extend(recover_from_dead_host(state, at, id, &death)),
         }
     }

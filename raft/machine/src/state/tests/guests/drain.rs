@@ -12,7 +12,7 @@ use crate::reply::Rejected;
 use crate::segment::Platform;
 use crate::time::{ClusterTime, Millis};
 
-fn migrate(to: u8, copy_files: &[&str]) -> GuestAction {
+pub(super) fn migrate(to: u8, copy_files: &[&str]) -> GuestAction {
     GuestAction::Migrate(Box::new(Migration {
         to: host(to),
         uri: format!("qemu+ssh://{}/system", host(to)),
@@ -45,7 +45,7 @@ fn moves(to: u8, files: &[&str]) -> DrainStep {
     DrainStep::Move { to: host(to), copy_files: files.iter().map(ToString::to_string).collect() }
 }
 
-fn answer(rig: &mut Rig, number: u8, failure: &str) {
+pub(super) fn answer(rig: &mut Rig, number: u8, failure: &str) {
     let token = first(rig).tracking.requests[0].token;
     let results = vec![RequestResult { instance: instance(1), token, failure: failure.into() }];
     let mut report = running(number, &[number]);

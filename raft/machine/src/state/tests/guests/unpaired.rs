@@ -38,8 +38,7 @@ fn is_left_to_a_person(rig: &Rig, number: u8) {
 
 /// Has a host that is up list its own guest again, in an inventory from after the last entry.
 fn list_again(rig: &mut Rig, number: u8) {
-    let report = AgentReport { as_of: Some(rig.state.cluster().unwrap().applied), ..running(number, &[number]) };
-    rig.ok(Change::AgentReport { host: host(number), report });
+    repeat(rig, number, running(number, &[number]));
 }
 
 #[test]
@@ -124,6 +123,94 @@ fn the_death_of_a_host_with_an_unfinished_copy_does_not_start_a_guest_that_was_l
     }
 }
 
+/// Has a host list its guests again, in an inventory from after the last entry.
+fn repeat(rig: &mut Rig, number: u8, report: AgentReport) {
+    let report = AgentReport { as_of: Some(rig.state.cluster().unwrap().applied), ..report };
+    rig.ok(Change::AgentReport { host: host(number), report });
+}
+
+#[test]
+fn a_host_that_dies_with_an_unfinished_copy_has_lost_the_guest_only_if_the_cluster_had_sent_it_there() {
+    for (target, has_returned) in [(None, false), (Some(2), false), (Some(2), true), (Some(3), false)] {
+        let mut rig = site();
+        if let Some(target) = target {
+            rig.ok(request(drain::migrate(target, &[])));
+            drain::answer(&mut rig, target, "");
+            drain::answer(&mut rig, 1, "");
+        }
+        if has_returned {
+            repeat(&mut rig, 1, running(1, &[1]));
+        }
+        send(&mut rig, 2, receiving(1));
+        send(&mut rig, 1, departed());
+        rig.fence(2);
+        repeat(&mut rig, 1, departed());
+        list_again(&mut rig, 3);
+        assert_eq!(first(&rig).recovery.is_some(), target == Some(2) && !has_returned, "{target:?} {has_returned}");
+    }
+}
+
+#[test]
+fn an_inventory_from_before_a_departure_by_hand_does_not_show_where_the_guest_has_died() {
+    let mut rig = site();
+    send(&mut rig, 2, running(2, &[1, 2]));
+    send(&mut rig, 1, departed());
+    rig.fence(2);
+    repeat(&mut rig, 1, departed());
+    list_again(&mut rig, 3);
+    is_left_to_a_person(&rig, 1);
+}
+
+#[test]
+fn a_guest_that_is_started_again_on_its_owner_has_not_left() {
+    let mut rig = site();
+    send(&mut rig, 1, list(1, &[1], Moving, &GuestDetails::default()));
+    rig.fence(1);
+    assert!(first(&rig).recovery.is_some());
+}
+
+/// Has the guest of host1, which is not heard, run on host2 and leave from there.
+fn pass_on(rig: &mut Rig) {
+    send(rig, 2, running(2, &[1, 2]));
+    let mut report = running(2, &[1, 2]);
+    report.instances[0].state = Migrated;
+    send(rig, 2, report);
+}
+
+#[test]
+fn a_guest_that_another_host_has_passed_on_is_neither_recovered_nor_started_after_a_reboot() {
+    let mut fenced = site();
+    pass_on(&mut fenced);
+    fenced.fence(1);
+    is_left_to_a_person(&fenced, 1);
+    fenced.ok(request(GuestAction::Start));
+    assert!(first(&fenced).recovery.is_some());
+
+    let mut rebooted = site();
+    pass_on(&mut rebooted);
+    desired::reboot_in_order(&mut rebooted, list(11, &[1], Stopped, &GuestDetails::default()));
+    is_left_to_a_person(&rebooted, 1);
+}
+
+#[test]
+fn the_news_that_a_guest_was_passed_on_ends_its_recovery() {
+    let mut rig = site();
+    rig.fence(1);
+    assert!(first(&rig).recovery.is_some());
+    pass_on(&mut rig);
+    is_left_to_a_person(&rig, 1);
+}
+
+#[test]
+fn a_guest_that_was_passed_on_back_to_its_owner_is_protected_again_by_the_next_inventory() {
+    let mut rig = site();
+    pass_on(&mut rig);
+    assert!(rig.state.unlisted().contains_key(&host(1)));
+    send(&mut rig, 1, running(1, &[1]));
+    rig.fence(1);
+    assert!(first(&rig).recovery.is_some());
+}
+
 #[test]
 fn a_guest_that_leaves_a_host_before_that_host_owns_it_is_not_recovered() {
     for becomes_owner in [true, false] {
@@ -148,12 +235,11 @@ fn a_guest_that_leaves_a_host_before_that_host_owns_it_is_not_recovered() {
 
 /// Has host2 list host1's guest beside its own, in an inventory from after the last entry.
 fn list_both_again(rig: &mut Rig) {
-    let report = AgentReport { as_of: Some(rig.state.cluster().unwrap().applied), ..running(2, &[1, 2]) };
-    rig.ok(Change::AgentReport { host: host(2), report });
+    repeat(rig, 2, running(2, &[1, 2]));
 }
 
 #[test]
-fn a_host_that_ran_the_guest_of_a_silent_source_inherits_the_note_until_the_guest_has_stayed() {
+fn a_host_that_ran_the_guest_of_a_silent_source_must_list_it_again_before_its_own_death_starts_the_guest() {
     for has_stayed in [true, false] {
         let mut rig = site();
         report_leaving(&mut rig, 0);
@@ -162,8 +248,7 @@ fn a_host_that_ran_the_guest_of_a_silent_source_inherits_the_note_until_the_gues
         rig.fence(1);
         assert_eq!((&first(&rig).owner, first(&rig).state, &first(&rig).recovery), (&host(2), Running, &None));
         if has_stayed {
-            let report = DefinitionReport { stayed: Added([instance(1)].into()), ..DefinitionReport::default() };
-            rig.ok(Change::Definitions { host: host(2), boot: boot(2), report });
+            list_both_again(&mut rig);
         }
         rig.fence(2);
         assert_eq!(first(&rig).recovery.is_some(), has_stayed);
