@@ -397,10 +397,12 @@ pub enum GuestStep {
     RequestMove,
     /// Somebody begins to migrate it to a host outside the cluster.
     MigrateOut,
+    /// Somebody migrates it out of the cluster so quickly that its agent sees only the result.
+    SlipOut,
 }
 
 impl GuestStep {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         Self::Save,
         Self::OptIn,
         Self::OptOut,
@@ -416,6 +418,7 @@ impl GuestStep {
         Self::Snapshot,
         Self::RequestMove,
         Self::MigrateOut,
+        Self::SlipOut,
     ];
 
     fn word(self) -> &'static str {
@@ -429,6 +432,7 @@ impl GuestStep {
             Self::Crash => "crash",
             Self::Hang => "hang",
             Self::MigrateOut => "migrate-out",
+            Self::SlipOut => "slip-out",
             Self::FreezeAgent => "freeze-agent",
             Self::IoError => "io-error",
             Self::Recover => "recover",

@@ -119,6 +119,11 @@ impl Laboratory {
         self.world().begin_outside_migration(instance);
     }
 
+    /// Migrates a guest at once to a host outside the laboratory.
+    pub fn migrate_out(&self, instance: InstanceId) {
+        self.world().depart(instance);
+    }
+
     /// Lets a running guest write to its TPM.
     pub fn write_state(&self, instance: InstanceId) {
         self.world().write_state(instance);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    BootId, Destination, Event, FaultKind, GuestAction, GuestEvent, HostId, InstanceId, Millis, Parking,
+    BootId, Destination, Event, FaultKind, GuestAction, GuestEvent, HostId, InstanceId, Millis, Parking, Version,
 };
 
 use super::elsewhere::Elsewhere;
@@ -24,6 +24,9 @@ use crate::observation::{GuestChange, Observation, Seen};
 /// only where it is. And no instance is ordered to a host without room for it. Nobody owes the return of what other hands ended, moved to a host before it was admitted, or moved and asked nobody, to a host that died before it had listed it
 /// (nothing says where it went). Whoever moves it as people do waits until the log says where it is going, and knows where it
 /// is: it may come from a host that nobody knows of.
+///
+/// From cluster version 7 on, a move by hand may have led out of the cluster (rule 90). So an instance is not owed either
+/// if it has been moved to a host that the log did not make its owner while it ran there.
 #[derive(Debug, Default)]
 pub struct Recovered {
     committed: Committed,
@@ -41,6 +44,8 @@ pub struct Recovered {
     /// Where hands that wait for the log are moving an instance.
     moves: BTreeMap<InstanceId, HostId>,
     evacuation_is_off: bool,
+    /// Whether cluster version 7 is in force.
+    doubts_moves: bool,
     /// Hosts on their way through the segment of `operator regroup`, which has evacuation off. Events do not name it.
     regrouped: BTreeSet<HostId>,
     room: Room,
@@ -68,6 +73,8 @@ struct Instance {
     moved_to: Option<HostId>,
     /// Whether it was lost with that host.
     lost_on_its_way: bool,
+    /// The hosts that other hands have moved it to since its last ordered start, and that the log has not given it to.
+    unconfirmed_on: BTreeSet<HostId>,
     opted_out: bool,
     /// An operator asked to stop it, or to leave it down by switching evacuation off, and it has not started since.
     stopped_by_request: bool,
@@ -176,6 +183,11 @@ impl Recovered {
         let is_known = is_asked_for && comes_from_where_it_was_known && !awaits_admission;
         row.moved_to = (is_by_hand && !is_known).then(|| host.clone());
         row.lost_on_its_way = false;
+        if is_ordered {
+            row.unconfirmed_on.clear();
+        } else if row.has_run && row.left.as_ref() != Some(host) {
+            row.unconfirmed_on.insert(host.clone());
+        }
         (row.has_run, row.has_failed) = (true, false);
         row.runs_on.insert(host.clone());
         row.was_left_down = row.is_left_down;
@@ -187,7 +199,9 @@ impl Recovered {
 
     fn act_as_operator(&mut self, id: InstanceId, at: Millis, operator_action: OperatorAction) {
         match operator_action {
-            OperatorAction::End | OperatorAction::Defined(GuestStep::Save) => drop(self.ends.insert(id, at)),
+            OperatorAction::End | OperatorAction::Defined(GuestStep::Save | GuestStep::SlipOut) => {
+                self.ends.insert(id, at);
+            }
             OperatorAction::Defined(_) => {}
             OperatorAction::Move(to) => drop(self.moves.insert(id, to)),
             OperatorAction::Twin(_) => {}
@@ -217,6 +231,7 @@ impl Recovered {
 
     fn take(&mut self, event: &Event) {
         self.follow_open_stops(event);
+        self.doubts_moves |= matches!(event, Event::ClusterUpgraded { version } if *version >= Version::GUARDS_DISKS);
         if let Event::InstanceRegistered { instance, name, .. } = event {
             self.names.insert(name.clone(), *instance);
         }
@@ -229,6 +244,7 @@ impl Recovered {
             row.said_on = BTreeSet::from([host.clone()]);
             row.holder = Some(host.clone());
             row.parked = None;
+            row.unconfirmed_on.retain(|unconfirmed| unconfirmed != host || !row.runs_on.contains(host));
             row.moved_to = row.moved_to.take().filter(|moved_to| moved_to != host);
         }
         if let Event::InstanceStray { instance, host, .. } = event {
@@ -358,6 +374,7 @@ impl Recovered {
                 || row.stopped_by_request
                 || row.is_left_down
                 || row.lost_on_its_way
+                || (self.doubts_moves && !row.unconfirmed_on.is_empty())
                 || row.parked.is_some()
                 || row.holder.as_ref().is_some_and(|holder| self.is_unsettled(holder));
             if homes.is_empty() && !is_excused {

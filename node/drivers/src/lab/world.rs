@@ -409,13 +409,25 @@ impl World {
         let domain = self.hosts.get_mut(&to).and_then(|machine| machine.incoming.remove(&instance));
         for from in self.runs_on(instance) {
             self.migrate_state(instance, &from, &to);
-            self.stop(&from, instance);
-            if let (Some(source), Some(domain)) = (self.hosts.get_mut(&from), &domain) {
-                source.departed.insert(instance, domain.clone());
-            }
+            self.leave(&from, instance, domain.clone());
         }
         if let Some(domain) = domain {
             self.arrive(&to, domain);
+        }
+    }
+
+    /// Has a migration take a guest away that none of these hosts receives.
+    pub(super) fn depart(&mut self, instance: InstanceId) {
+        for from in self.runs_on(instance) {
+            let domain = self.hosts.get(&from).and_then(|source| source.running.get(&instance)).cloned();
+            self.leave(&from, instance, domain);
+        }
+    }
+
+    fn leave(&mut self, from: &HostId, instance: InstanceId, domain: Option<Domain>) {
+        self.stop(from, instance);
+        if let (Some(source), Some(domain)) = (self.hosts.get_mut(from), domain) {
+            source.departed.insert(instance, domain);
         }
     }
 

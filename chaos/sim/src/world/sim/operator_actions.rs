@@ -124,6 +124,7 @@ impl Sim {
             GuestStep::WriteState => return self.laboratory().write_state(instance),
             GuestStep::Snapshot => return self.laboratory().snapshot(instance),
             GuestStep::MigrateOut => return self.laboratory().begin_outside_migration(instance),
+            GuestStep::SlipOut => return self.laboratory().migrate_out(instance),
             GuestStep::Crash => return self.kill_guest(instance),
             GuestStep::Hang => return self.laboratory().set_guest(instance, GuestMode::Hangs),
             GuestStep::FreezeAgent => return self.laboratory().set_guest(instance, GuestMode::AgentFrozen),
