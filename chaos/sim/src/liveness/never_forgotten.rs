@@ -100,8 +100,8 @@ impl Promise for NeverForgotten {
             Seen::Started { instance, host, .. } => return self.started(*instance, host, observation.at),
             Seen::Ended { instance, host } => self.ended(*instance, host),
             Seen::Changed { instance, host, change } => self.changed(*instance, host, *change),
-            // An open start holds, although the guest has ended after it was asked for. So does the reset of a hung guest,
-            // since nothing tells its own stop of the guest from somebody else's.
+            // An open start holds, although the guest has ended after it was asked for. So do a reset and an eviction,
+            // since nothing tells their own stop of the guest from somebody else's.
             Seen::StopReported { instance } if !self.guest(*instance).is_start_open => self.stopped(*instance),
             Seen::PowerOff { host, .. } => self.forget_writes_on(host),
             Seen::Fault { what } => what.parse().into_iter().for_each(|fault| self.take_fault(fault, observation.at)),
@@ -239,9 +239,9 @@ impl NeverForgotten {
         let is_home_fenced = guest.home.as_ref().is_some_and(|home| self.fleet.standing(home) == Standing::Fenced);
         match what {
             GuestEvent::Requested(action) if action.power().is_some() => {
-                guest.is_start_open = matches!(action, GuestAction::Start | GuestAction::Reset)
+                guest.is_start_open = matches!(action, GuestAction::Start | GuestAction::Reset | GuestAction::Evict)
             }
-            GuestEvent::Done(GuestAction::Start | GuestAction::Reset) | GuestEvent::Failed(_) => {
+            GuestEvent::Done(GuestAction::Start | GuestAction::Reset | GuestAction::Evict) | GuestEvent::Failed(_) => {
                 guest.is_start_open = false
             }
             _ => {}
