@@ -234,6 +234,23 @@ fn a_guest_that_has_left_for_an_unknown_host_needs_a_person_at_once() {
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
+fn a_guest_that_has_left_for_an_unknown_host_is_refused_at_every_start_after_a_reboot() {
+    let site = with_a_leaving_guest("--live");
+    site.sh(2, "nft delete table inet slow");
+    site.says("status", "it left host1 by live migration");
+    site.kill(1);
+    site.boot(1);
+    site.wait_for_admission(1);
+    for _ in 0..2 {
+        site.refuses(1, "web", "by live migration");
+        // libvirt now says that the guest has failed. The agent reports that within a few seconds.
+        std::thread::sleep(Duration::from_secs(8));
+    }
+    site.says("instance list", "migrated");
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
 fn a_migration_that_ended_while_its_source_was_not_heard_may_have_left_the_cluster_too() {
     let site = Site::armed();
     site.start(1, "web", &guest("web", ""));

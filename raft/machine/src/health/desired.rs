@@ -310,16 +310,19 @@ pub(super) fn advise(state: &State, finding: Finding, guest: &Instance, outage: 
 fn advise_person(state: &State, finding: Finding, guest: &Instance, cause: OutageCause) -> Finding {
     let [start, stop] = [Op::StartGuest.plain(), Op::StopGuest.plain()];
     let is_listed = may_run_on(state, guest.id).next().is_some();
-    if cause == OutageCause::MigratedAway && (is_listed || !state.may_have_left(guest)) {
+    let is_migration = matches!(cause, OutageCause::MigratedAway | OutageCause::LostInMigration);
+    let silent = may_run_on(state, guest.id).find(|host| is_migration && !state.is_heard(host));
+    let finding = if cause == OutageCause::MigratedAway && (is_listed || !state.may_have_left(guest)) {
         // Its target may be about to report it.
         let advice =
             "Look for it with 'virsh list' on the other hosts. If it runs nowhere, run {}, or {} to leave it down.";
         finding.advise(advice, [start, stop]).after(UNKNOWN_GRACE)
     } else if cause == OutageCause::LostInMigration && is_listed {
-        finding.advise("If that copy is still unfinished, end it there with 'virsh destroy {id}', and run {}.", [start])
-    } else if matches!(cause, OutageCause::MigratedAway | OutageCause::LostInMigration) {
+        finding.advise("If 'virsh domstate --reason {id}' says there that the copy is paused or in post-copy, it is unfinished. End it with 'virsh destroy {id}', and run {}.", [start])
+    } else if is_migration {
         let advice = "Look for it with 'virsh list', also on hosts outside the cluster. If it runs nowhere, run {}, or {} to \
-                      leave it down. If it has left the cluster, run {}.";
+                      leave it down. If it has left the cluster, run {}. If a host of the cluster runs it, repair that \
+                      host's agent.";
         finding.advise(advice, [start, stop, Op::ForgetGuest.plain()])
     } else if cause == OutageCause::SavedOnLostHost {
         finding.advise("Once no backup is reading its disks, run {}. To leave it down, run {}.", [start, stop])
@@ -328,7 +331,9 @@ fn advise_person(state: &State, finding: Finding, guest: &Instance, cause: Outag
     } else {
         let advice = "Its log in /var/log/libvirt/qemu may say why. Run {}, or {} to leave it down.";
         finding.advise(advice, [start, stop])
-    }
+    };
+    let Some(silent) = silent else { return finding };
+    finding.preface(&format!("{} last listed it, and must be heard again or fenced before it can start.", silent.id))
 }
 
 fn advise_on_failed_starts(state: &State, finding: Finding, guest: &Instance, outage: &GuestOutage) -> Finding {

@@ -282,7 +282,7 @@ fn ownership_of_registered(state: &State, host: &Host, boot: BootId, guest: &Ins
     let waits_for_target = guest.recovery.is_some() && guest.assignment().is_none();
     let mut ownership = Ownership {
         protected: guest.is_guarded_on(state, host),
-        location: location_of_registered(host, boot, guest),
+        location: location_of_registered(state, host, boot, guest),
         stale: guest.tracking.ordered_elsewhere,
         is_abandoned: Added(is_arriving && guest.owner != host.id && waits_for_target),
         ..Ownership::default()
@@ -297,7 +297,7 @@ fn ownership_of_registered(state: &State, host: &Host, boot: BootId, guest: &Ins
     ownership
 }
 
-fn location_of_registered(host: &Host, boot: BootId, guest: &Instance) -> Location {
+fn location_of_registered(state: &State, host: &Host, boot: BootId, guest: &Instance) -> Location {
     let holder = match guest.assignment() {
         Some(order) => &order.host,
         None => &guest.owner,
@@ -309,7 +309,8 @@ fn location_of_registered(host: &Host, boot: BootId, guest: &Instance) -> Locati
     if is_changing_hands || guest.is_unconfirmed() || !boot_holds_guests(host, boot) {
         return Location::Undecided;
     }
-    if guest.state == InstanceState::Migrated {
+    let may_be_away = guest.state != InstanceState::Running && state.may_have_left(guest);
+    if guest.state == InstanceState::Migrated || may_be_away {
         return Location::Migrated;
     }
     Location::Here

@@ -112,7 +112,7 @@ fn is_up_to_date(known: &Instance, listed: &InstanceReport, as_of: Option<LogInd
         && known.ha_enabled == listed.ha_enabled
         && known.priority == listed.priority
         && (known.memory_mib == listed.memory_mib || known.keeps_record(listed, rules))
-        && known.state == known.state_after(listed.state, as_of)
+        && known.state == known.state_by(listed, as_of, rules)
         && known.has_definition_of(listed, rules)
 }
 

@@ -36,6 +36,21 @@ impl Instance {
         self.details.as_ref()?.record()
     }
 
+    /// Returns the state to store when its owner lists it. A start that the guard refuses looks like a crash to libvirt, and
+    /// must not bring back a guest that has migrated away.
+    pub(crate) fn state_by(
+        &self,
+        listing: &InstanceReport,
+        as_of: Option<LogIndex>,
+        rules: RecordRules,
+    ) -> InstanceState {
+        let is_away = rules.version >= Version::GUARDS_DISKS && self.state == InstanceState::Migrated;
+        if is_away && listing.state == InstanceState::Crashed && !self.is_requested_to_run() {
+            return InstanceState::Migrated;
+        }
+        self.state_after(listing.state, as_of)
+    }
+
     /// Returns whether the record from the guest's last run stays in force, although its owner lists it without a process.
     pub(crate) fn keeps_record(&self, listing: &InstanceReport, rules: RecordRules) -> bool {
         let Some(stored) = self.record() else { return false };

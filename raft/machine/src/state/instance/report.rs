@@ -285,7 +285,7 @@ fn update_record(state: &mut State, at: LogIndex, listed: &InstanceReport, as_of
     guest.ha_enabled = listed.ha_enabled;
     guest.priority = listed.priority;
     guest.store_definition(listed, rules);
-    guest.state = guest.state_after(listed.state, as_of);
+    guest.state = guest.state_by(listed, as_of, rules);
     guest::state_copy::drop_unwanted(state, listed.id);
     events
 }

@@ -304,7 +304,7 @@ impl State {
     }
 
     /// Returns whether a majority votes a host alive in its admitted boot.
-    pub(in crate::state) fn is_heard(&self, host: &Host) -> bool {
+    pub(crate) fn is_heard(&self, host: &Host) -> bool {
         let alive = host.up_boot().map(|boot| Verdict::Alive { boot });
         self.cluster().is_some_and(|cluster| {
             let heard =

@@ -169,6 +169,27 @@ fn a_guest_that_is_started_again_on_its_owner_has_not_left() {
     assert!(first(&rig).recovery.is_some());
 }
 
+fn guard_location(rig: &Rig) -> Location {
+    rig.state.custody(&host(1), boot(1), &[instance(1)]).guests[&instance(1)].location.clone()
+}
+
+#[test]
+fn a_refused_start_does_not_bring_back_a_guest_that_has_migrated_away() {
+    let mut rig = site();
+    send(&mut rig, 1, departed());
+    repeat(&mut rig, 1, list(1, &[1], Crashed, &GuestDetails::default()));
+    assert_eq!((first(&rig).state, guard_location(&rig)), (Migrated, Location::Migrated));
+}
+
+#[test]
+fn the_guard_refuses_a_guest_that_has_crashed_while_it_was_leaving() {
+    let mut rig = site();
+    report_leaving(&mut rig, 0);
+    assert_eq!(guard_location(&rig), Location::Here);
+    send(&mut rig, 1, list(1, &[1], Crashed, &GuestDetails::default()));
+    assert_eq!(guard_location(&rig), Location::Migrated);
+}
+
 /// Has the guest of host1, which is not heard, run on host2 and leave from there.
 fn pass_on(rig: &mut Rig) {
     send(rig, 2, running(2, &[1, 2]));
