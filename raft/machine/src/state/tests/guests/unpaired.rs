@@ -193,9 +193,13 @@ fn the_guard_refuses_a_guest_that_has_crashed_while_it_was_leaving() {
 /// Has the guest of host1, which is not heard, run on host2 and leave from there.
 fn pass_on(rig: &mut Rig) {
     send(rig, 2, running(2, &[1, 2]));
+    repeat(rig, 2, passed_on());
+}
+
+fn passed_on() -> AgentReport {
     let mut report = running(2, &[1, 2]);
     report.instances[0].state = Migrated;
-    send(rig, 2, report);
+    report
 }
 
 #[test]
@@ -219,6 +223,10 @@ fn the_news_that_a_guest_was_passed_on_ends_its_recovery() {
     rig.fence(1);
     assert!(first(&rig).recovery.is_some());
     pass_on(&mut rig);
+    is_left_to_a_person(&rig, 1);
+
+    // The dead owner's inventory raises a claim. One more report settles it, and starts nothing.
+    send(&mut rig, 2, passed_on());
     is_left_to_a_person(&rig, 1);
 }
 
@@ -320,6 +328,8 @@ fn a_note_ends_when_another_host_owns_the_guest_but_not_by_an_inventory_from_bef
         left.instances.truncate(from.into());
         left.instances[0].state = Migrated;
         send(&mut rig, from, left);
+        // The migration is over, so its source no longer reports it.
+        report(&mut rig, DefinitionReport::default());
         send(&mut rig, to, running(to, &[1, 2][..to.into()]));
         assert_eq!(first(&rig).owner, host(to));
     }
