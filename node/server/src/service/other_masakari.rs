@@ -1,6 +1,6 @@
 //! Asks whether another Masakari in Keystone's catalog covers this cluster's hosts (rule 84 in deploy/docs/safety.md).
 //!
-//! Invariant: a question without an answer never counts as "no host", and never erases an earlier answer.
+//! A question that times out or fails keeps the earlier answer. A Masakari that seems stopped counts as covering no host.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -83,6 +83,8 @@ impl Knowledge {
         let computes = Vec::from_iter(state.hosts().filter(|host| state.platform(&host.id).is_nova()));
         let covered = computes.iter().filter(|host| self.hosts.contains(host.compute_id().as_str()));
         facts.in_other_masakari = covered.map(|host| host.id.clone()).collect();
-        facts.masakari_failure = self.failure.filter(|_| !computes.is_empty());
+        if !computes.is_empty() {
+            facts.masakari_failure = self.failure;
+        }
     }
 }
