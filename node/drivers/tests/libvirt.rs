@@ -113,7 +113,7 @@ async fn a_start_that_the_hypervisor_cannot_carry_out_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_migration_of_a_missing_guest_is_refused_unless_it_had_begun() {
+async fn the_migration_of_a_missing_guest_is_no_success_even_if_it_had_begun() {
     let _driver = reserve_driver().await;
     let migration = Migration {
         to: "host2".parse().unwrap(),
@@ -128,7 +128,7 @@ async fn the_migration_of_a_missing_guest_is_refused_unless_it_had_begun() {
         is_released: quorumfence_machine::Added(false),
     };
     let hypervisor = Libvirt::new("test:///default");
-    for (has_begun, outcome) in [(false, Outcome::Refused(Refusal::Hypervisor)), (true, Outcome::Observed(()))] {
+    for (has_begun, why) in [(false, "libvirt does not know it"), (true, "while the agent was not watching")] {
         let plan = MigrationPlan {
             stores: Vec::new(),
             migration: migration.clone(),
@@ -136,7 +136,9 @@ async fn the_migration_of_a_missing_guest_is_refused_unless_it_had_begun() {
             files: Vec::new(),
             has_begun,
         };
-        assert_eq!(hypervisor.operate(subject().instance, Operation::Migrate(Box::new(plan)), TIMEOUT).await, outcome);
+        let outcome = hypervisor.operate(subject().instance, Operation::Migrate(Box::new(plan)), TIMEOUT).await;
+        assert_eq!(outcome, Outcome::Refused(Refusal::Hypervisor));
+        assert!(hypervisor.failure(subject().instance).unwrap().contains(why));
     }
 }
 

@@ -15,8 +15,9 @@ use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use quorumfence_machine::{BootId, GuardTable, InstanceId, Ownership, Token};
+use quorumfence_machine::{BootId, GuardTable, HostId, InstanceId, Ownership, Token};
 use serde::{Deserialize, Serialize};
 
 pub use self::disks::{DISK_QUESTION, DiskAnswer};
@@ -188,6 +189,17 @@ impl GuardFiles {
 
     pub(super) fn has_noted_order(&self, instance: InstanceId, order: Token) -> bool {
         self.noted("orders", instance) == Some(order.to_string())
+    }
+
+    /// Notes when the agent has begun to migrate a guest to a host, as the time since 1970.
+    pub(super) fn note_sending(&self, instance: InstanceId, to: &HostId, at: Duration) {
+        self.note("sent", instance, &format!("{to} {}", at.as_millis()));
+    }
+
+    /// Returns that time, if the agent's last migration of the guest was to this host.
+    pub(super) fn noted_sending(&self, instance: InstanceId, to: &HostId) -> Option<Duration> {
+        let noted = self.noted("sent", instance)?;
+        noted.strip_prefix(&format!("{to} "))?.parse().ok().map(Duration::from_millis)
     }
 
     /// Notes that the cluster has moved a stopped guest here, so that an earlier migration away from here is over.

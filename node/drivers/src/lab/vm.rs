@@ -16,7 +16,7 @@ use super::partial::{BRIDGE, add_record_facts};
 use super::{Defect, HypervisorMode, Laboratory, millis};
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::needs::HostView;
-use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder};
+use crate::order::{Domain, GuestControl, Hypervisor, MigrationPlan, Operation, StartOrder};
 
 /// How long the copy of a guest's memory takes.
 const MIGRATION_TIME: Duration = Duration::from_secs(2);
@@ -162,16 +162,21 @@ impl LaboratoryHypervisor {
 
     /// Migrates a guest live. A copy that an earlier, abandoned try has left is given up first.
     async fn migrate(&self, instance: InstanceId, to: &HostId) -> Outcome<()> {
-        if self.runs(instance) {
+        let is_watched = self.runs(instance);
+        if is_watched {
             self.laboratory.abandon_move(instance);
             self.laboratory.begin_move(instance, to);
             sleep(MIGRATION_TIME).await;
             self.laboratory.finish_move(instance);
+        } else {
+            // Like libvirt's driver, it cannot tell where a guest has gone, and waits for the target's report.
+            sleep(MigrationPlan::REPORT_TIME).await;
         }
-        if self.laboratory.runs_on(instance).contains(to) {
+        if !self.laboratory.runs_on(instance).contains(to) {
+            self.laboratory.abandon_move(instance);
+        } else if is_watched {
             return Outcome::Observed(());
         }
-        self.laboratory.abandon_move(instance);
         Outcome::Refused(Refusal::Hypervisor)
     }
 

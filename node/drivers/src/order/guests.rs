@@ -116,11 +116,15 @@ pub struct MigrationPlan {
     pub files: Vec<GuestFile>,
     /// The stores that must be the same on the target.
     pub stores: Vec<StoreNeed>,
-    /// The target lists the guest already, so a job of the guest is this migration, begun before the agent restarted.
+    /// The target lists the guest already, so this migration may have begun before the agent restarted.
     pub has_begun: bool,
 }
 
 impl MigrationPlan {
+    /// How long the target gets to report a guest that has left while its agent was not watching. That report closes the
+    /// request.
+    pub(crate) const REPORT_TIME: Duration = Duration::from_secs(5);
+
     /// Returns the plan for a request in a guest's record.
     pub fn of(migration: &Migration, record: &GuestRecord) -> Self {
         Self {

@@ -10,6 +10,10 @@ pub(super) const CUT_OFF: &str =
     "/usr/sbin/nft 'add table inet cut; add chain inet cut out { type filter hook output priority 0; }
     add rule inet cut out tcp dport 7421-7423 drop'";
 
+/// Keeps the memory of an arriving guest from getting through.
+pub(super) const SLOW: &str = "nft 'add table inet slow; add chain inet slow in { type filter hook input priority 0; }
+    add rule inet slow in tcp dport 49152-49215 meta length > 1000 drop'";
+
 pub(crate) fn migrate(site: &Site, name: &str, from: u8, to: u8, options: &str) {
     let uri = site.host(to).libvirt_uri();
     let address = site.host(to).address();
@@ -155,11 +159,7 @@ fn with_a_leaving_guest(options: &str) -> Site {
 /// Begins to migrate `web` from host1, and returns the client's process id. The guest's memory does not get through
 /// until the table `slow` is deleted. Starting the guest `marker` makes sure that the log has heard of the migration.
 fn begin_slow_migration(site: &Site, to: u8, options: &str, marker: &str) -> String {
-    site.sh(
-        to,
-        "nft 'add table inet slow; add chain inet slow in { type filter hook input priority 0; }
-        add rule inet slow in tcp dport 49152-49215 meta length > 1000 drop'",
-    );
+    site.sh(to, SLOW);
     let uri = site.host(to).libvirt_uri();
     let address = site.host(to).address();
     let client = site.sh(1, &format!("virsh migrate {options} web '{uri}' tcp://{address} >/dev/null 2>&1 & echo $!"));
@@ -225,19 +225,11 @@ fn a_guest_that_a_migration_keeps_paused_is_down_until_it_runs_again() {
 
 #[test]
 #[ignore = "needs root, libvirt and QEMU"]
-fn a_guest_that_has_left_for_an_unknown_host_needs_a_person_at_once() {
+fn a_guest_that_has_left_for_an_unknown_host_needs_a_person_at_once_and_is_refused_at_every_start() {
     let site = with_a_leaving_guest("--live");
     site.sh(2, "nft delete table inet slow");
     site.says("status", "it left host1 by live migration");
     has(&site.attempt("status").1, "also on hosts outside the cluster");
-}
-
-#[test]
-#[ignore = "needs root, libvirt and QEMU"]
-fn a_guest_that_has_left_for_an_unknown_host_is_refused_at_every_start_after_a_reboot() {
-    let site = with_a_leaving_guest("--live");
-    site.sh(2, "nft delete table inet slow");
-    site.says("status", "it left host1 by live migration");
     site.kill(1);
     site.boot(1);
     site.wait_for_admission(1);

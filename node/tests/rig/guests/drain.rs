@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use super::arrival::{CUT_OFF, SLOW};
 use crate::site::{PROGRAM, Site, TPM, disk, guest, has, until};
 
 const POOL: &str = "/var/lib/libvirt/images";
@@ -169,6 +170,42 @@ fn a_migration_holds_no_other_request_back_and_outlives_the_command_and_the_agen
     assert_eq!(site.run("event list").matches("requested live migration").count(), 1);
     site.sh(2, "virsh destroy db");
     has_the_data(&site, 2);
+}
+
+#[test]
+#[ignore = "needs root, libvirt and QEMU"]
+fn a_migration_by_hand_does_not_pass_for_the_ordered_one_that_failed_while_the_agent_was_away() {
+    let site = connected(Site::armed());
+    site.start(1, "web", &guest("web", ""));
+    site.wait_for_table(1, "web");
+    // With the override, host3 takes the guest as a host outside the cluster would.
+    site.sh(3, &format!("{CUT_OFF}; {PROGRAM} agent guard allow web"));
+    site.sh(2, SLOW);
+    let mut command = Command::new(PROGRAM);
+    command.args(["instance", "move", "web", "--to", "host2", "--uri", "qemu+tcp://{host}/system", "--context"]);
+    let moving = command.arg(site.0.context()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    until(|| site.sh(2, "virsh domstate web --reason || true"), |state| state.contains("paused (migrating)"));
+    // The inventory that brings this guest into the log also lists the unfinished copy.
+    site.start(2, "other", &guest("other", ""));
+    site.sh(2, CUT_OFF);
+
+    let source = site.host(1);
+    let agent = std::fs::read_to_string(source.directory().join("command")).unwrap();
+    source.set_command("exec sleep 600").unwrap();
+    source.kill_command().unwrap();
+    site.sh(1, "virsh domjobabort web");
+    site.sh(2, "nft delete table inet slow");
+    until(|| site.sh(1, "virsh domjobinfo web"), |job| job.contains("None"));
+    let outside = site.host(3);
+    site.sh(1, &format!("virsh migrate --live web '{}' tcp://{}", outside.libvirt_uri(), outside.address()));
+    source.set_command(&agent).unwrap();
+    source.kill_command().unwrap();
+    site.says("status", "while the agent was not watching");
+    assert!(!moving.wait_with_output().unwrap().status.success());
+
+    site.sh(3, "nft delete table inet cut");
+    site.says("instance show web", "host3");
+    site.runs_on("web", &[3]);
 }
 
 /// Stops the agent of host 1 as systemd does on its way to a target, and waits until it has announced that.

@@ -1,11 +1,14 @@
 //! Outgoing live migration. It is peer-to-peer, so libvirt finishes it or rolls it back even if the agent ends, and pre-copy, so
 //! the guest is whole on this host until it runs on the target. The definition and the files here are kept (S11).
+//!
+//! Invariant: a success means that the agent has watched its own migration take the guest away (rule 90). libvirt does not
+//! say where a guest has gone, and somebody may have migrated it elsewhere while the agent was not running.
 
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use quorumfence_machine::{Doubt, InstanceId, InstanceState, Migration, Outcome, StateKind};
+use quorumfence_machine::{Doubt, HostId, InstanceId, InstanceState, Migration, Outcome, StateKind};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use virt::connect::Connect;
@@ -22,6 +25,9 @@ use crate::order::MigrationPlan;
 
 /// Pause between two checks of a migration that is under way.
 const POLL: Duration = Duration::from_millis(200);
+
+/// libvirt begins a job within this time of the call.
+const JOB_DELAY_MAX: Duration = Duration::from_secs(5);
 
 const TIMED_OUT: &str =
     "it did not finish in time and was aborted; allow more with --migration-timeout, or with --migrate-at-reboot";
@@ -40,15 +46,17 @@ impl Libvirt {
             (ConnectionManager::new(self.link.uri(), Arc::default()), self.failure_recorder(instance));
         let until = Instant::now() + deadline.min(plan.migration.timeout.into());
         let (sender, receiver) = oneshot::channel();
-        let files = self.files.clone().filter(|_| with_snapshots);
+        let files = self.files.clone();
         let moving_records = Arc::clone(&self.moving_records);
         let started = thread::Builder::new().name("libvirt-migrate".into()).spawn(move || {
             let is_over = || sender.is_closed() || Instant::now() >= until;
             let outcome = link.execute(Call::Change, until, |session| {
-                let migrate = || run(session, instance, &plan, &is_over);
+                let migrate = || run(session, instance, &plan, files.as_ref(), &is_over);
                 match &files {
-                    Some(files) => with_records(session.connect(), instance, files, &moving_records, migrate),
-                    None => migrate(),
+                    Some(files) if with_snapshots => {
+                        with_records(session.connect(), instance, files, &moving_records, migrate)
+                    }
+                    Some(_) | None => migrate(),
                 }
                 .inspect_err(remember)
             });
@@ -102,34 +110,41 @@ fn run(
     session: &Session,
     instance: InstanceId,
     plan: &MigrationPlan,
+    files: Option<&GuardFiles>,
     is_over: &impl Fn() -> bool,
 ) -> Result<(), Failure> {
+    let to = &plan.migration.to;
     let Some(guest) = still_here(session.connect(), instance)? else {
         // A transient guest leaves no trace, but only a migration that has begun can have taken it away.
-        let has_left = plan.has_begun || find(session.connect(), instance)?.is_some();
-        return if has_left { Ok(()) } else { Err(Failure::Refused("libvirt does not know it on this host".into())) };
-    };
-    let mut is_targets_fault = false;
-    let reason = match (plan.has_begun, has_job(&guest)) {
-        (true, true) => {
-            supervise(&guest, is_over, || !has_job(&guest));
-            "it failed after the agent had restarted; libvirt's log has the reason".into()
+        if plan.has_begun || find(session.connect(), instance)?.is_some() {
+            return Err(left_unwatched(to, is_over));
         }
-        (false, true) => "libvirt is running another job for it; see 'virsh domjobinfo'".into(),
-        _ if is_over() => TIMED_OUT.into(),
-        // The target's list is about an attempt that has just ended.
-        (true, false) => return Err(Failure::Ambiguous),
-        (false, false) => match send(session, instance, &guest, plan, is_over) {
-            Ok(()) => return Ok(()),
-            Err(failure) => {
-                is_targets_fault = is_failed_start(&failure);
-                failure.to_string()
-            }
-        },
+        return Err(Failure::Refused("libvirt does not know it on this host".into()));
     };
-    let Some(guest) = still_here(session.connect(), instance)? else { return Ok(()) };
+    let sent_at = files.and_then(|files| files.noted_sending(instance, to));
+    let has_own_job = || job_start(&guest).zip(sent_at).is_some_and(|(job, call)| job.abs_diff(call) <= JOB_DELAY_MAX);
+    let mut is_targets_fault = false;
+    let reason = if has_own_job() {
+        supervise(&guest, is_over, || !has_own_job());
+        if still_here(session.connect(), instance)?.is_none() {
+            return Ok(());
+        }
+        "it failed after the agent had restarted; libvirt's log has the reason".into()
+    } else if has_job(&guest) {
+        "libvirt is running another job for it; see 'virsh domjobinfo'".into()
+    } else if is_over() {
+        TIMED_OUT.into()
+    } else if plan.has_begun {
+        // The target's list is about an attempt that has just ended.
+        return Err(Failure::Ambiguous);
+    } else {
+        let Err(failure) = send(session, instance, &guest, plan, files, is_over) else { return Ok(()) };
+        is_targets_fault = is_failed_start(&failure);
+        failure.to_string()
+    };
+    let Some(guest) = still_here(session.connect(), instance)? else { return Err(left_unwatched(to, is_over)) };
     Err(Failure::Refused(if state(&guest)? == InstanceState::Moving {
-        format!("{reason}. libvirt has left it paused: if it does not run on {}, use 'virsh resume'", plan.migration.to)
+        format!("{reason}. libvirt has left it paused: if it does not run on {to}, use 'virsh resume'")
     } else if is_over() {
         TIMED_OUT.into()
     } else if is_targets_fault {
@@ -137,6 +152,15 @@ fn run(
     } else {
         reason
     }))
+}
+
+/// Waits for the target to report a guest that is gone, and returns the failure that stands if it does not.
+fn left_unwatched(to: &HostId, is_over: &impl Fn() -> bool) -> Failure {
+    let until = Instant::now() + MigrationPlan::REPORT_TIME;
+    while !is_over() && Instant::now() < until {
+        thread::sleep(POLL);
+    }
+    Failure::Refused(format!("it has left its host while the agent was not watching, and {to} has not reported it"))
 }
 
 /// Recognises the errors of a target that would refuse a cold start too. libvirt does not say which side has failed.
@@ -167,9 +191,10 @@ fn send(
     instance: InstanceId,
     guest: &Guest,
     plan: &MigrationPlan,
+    files: Option<&GuardFiles>,
     is_over: &impl Fn() -> bool,
 ) -> Result<(), Failure> {
-    let Migration { uri, tls, allow_unsafe, .. } = &plan.migration;
+    let Migration { to, uri, tls, allow_unsafe, .. } = &plan.migration;
     Migration::check_uri(uri).map_err(Failure::Refused)?;
     let migrate_disks = disks_to_copy(session.connect(), guest, plan)?;
     operations::keep_state(session.before_deadline()?, guest)?;
@@ -191,6 +216,9 @@ fn send(
         operations::take_autostart(session, instance)?;
     }
     let parameters = MigrateParameters { migrate_disks, ..MigrateParameters::default() };
+    if let Some(files) = files {
+        files.note_sending(instance, to, wall_time());
+    }
     let sent = thread::scope(|scope| {
         let call = thread::Builder::new().spawn_scoped(scope, || guest.migrate_to_uri3(Some(uri), parameters, flags));
         let call = call.map_err(|error| Failure::Refused(format!("the agent cannot start a thread: {error}")))?;
@@ -230,9 +258,20 @@ fn supervise(guest: &Guest, is_over: &impl Fn() -> bool, has_ended: impl Fn() ->
     }
 }
 
-/// `job_stats` would name the kind of job, but virt 0.5 frees its result with the wrong allocator.
 pub(super) fn has_job(guest: &Guest) -> bool {
-    guest.job_info().is_ok_and(|job| job.r#type != sys::VIR_DOMAIN_JOB_NONE.cast_signed())
+    job_start(guest).is_some()
+}
+
+/// Returns when a guest's job began, by the wall clock, which libvirt uses too.
+///
+/// `job_stats` would name the kind of job, but virt 0.5 frees its result with the wrong allocator.
+fn job_start(guest: &Guest) -> Option<Duration> {
+    let job = guest.job_info().ok().filter(|job| job.r#type != sys::VIR_DOMAIN_JOB_NONE.cast_signed())?;
+    Some(wall_time().saturating_sub(Duration::from_millis(job.time_elapsed.unwrap_or_default())))
+}
+
+fn wall_time() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 #[expect(unsafe_code, reason = "virt 0.5 does not wrap virDomainAbortJob")]
