@@ -266,7 +266,6 @@ impl Libvirt {
         let domains = self.memory.with_mounts_in_use(domains);
         // A domain passes from these to the crashed ones, so they are read first.
         let signalled = &self.event_state.signalled() | ending_with_host;
-        // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
         let domains = self.memory.with_signalled(domains, &signalled);
         let domains = self.memory.with_crashed(domains, &self.event_state.crashed());
         self.memory.with_migrated(domains, &self.event_state.migrated())
@@ -382,7 +381,10 @@ impl Hypervisor for Libvirt {
             *host.details.start_checks = Some(self.start_checks(domains, *subscription));
         }
         let ending_with_host = match &listed {
-            Outcome::Observed((domains, ..)) => self.ending_with_host(domains).await,
+            Outcome::Observed((domains, ..)) => {
+                self.event_state.catch_up(domains).await;
+                self.ending_with_host(domains).await
+            }
             Outcome::Refused(_) | Outcome::Unknown(_) => BTreeSet::new(),
         };
         listed.map(|(mut domains, view, _, steady, definitions)| {

@@ -13,10 +13,12 @@ use std::time::{Duration, SystemTime};
 
 use quorumfence_machine::{HostDetails, InstanceId};
 use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use virt::connect::Connect;
 use virt::error::Error;
 use virt::sys;
+
+use crate::order::Domain;
 
 /// Most migrated domains to remember, and most crashed ones. Older ones have long been reported.
 const MIGRATED_MAX: usize = 1024;
@@ -27,6 +29,12 @@ const IO_ERROR_LIFE: Duration = Duration::from_secs(900);
 /// How long the stop of a domain is awaited after its signal. The event is lost if libvirt ends meanwhile.
 const SIGNAL_LIFE: Duration = Duration::from_secs(60);
 
+/// How long an inventory waits for the event of a transient domain that has vanished. That event may be lost too.
+const EVENT_DELAY_MAX: Duration = Duration::from_secs(3);
+
+/// Pause between two looks for that event.
+const POLL: Duration = Duration::from_millis(20);
+
 /// State that the event callbacks update.
 #[derive(Debug, Default)]
 pub(super) struct EventState {
@@ -36,6 +44,8 @@ pub(super) struct EventState {
     crashed: Mutex<VecDeque<InstanceId>>,
     /// When the QEMU of each domain got a signal to end, until it has stopped.
     signalled: Mutex<BTreeMap<InstanceId, Instant>>,
+    /// The transient domains of the last inventory, until the event of their stop arrives.
+    transient: Mutex<BTreeSet<InstanceId>>,
     /// The first disk that failed, and the time of the last error.
     io_errors: Mutex<BTreeMap<InstanceId, (String, Instant)>>,
 }
@@ -49,6 +59,18 @@ struct Migrated {
 }
 
 impl EventState {
+    /// Waits for the events that say why transient domains have vanished from libvirt's list, which may be ahead of them.
+    /// An inventory that merely omitted a guest would hide its departure from the controllers (rule 90).
+    pub(super) async fn catch_up(&self, listed: &[Domain]) {
+        let all = BTreeSet::from_iter(listed.iter().map(|domain| domain.instance));
+        let until = Instant::now() + EVENT_DELAY_MAX;
+        while !super::lock(&self.transient).is_subset(&all) && Instant::now() < until {
+            sleep(POLL).await;
+        }
+        let transient = listed.iter().filter(|domain| domain.details.transient && domain.state.is_here());
+        *super::lock(&self.transient) = transient.map(|domain| domain.instance).collect();
+    }
+
     /// Returns the domains that a live migration took away, and that did not come back since.
     pub(super) fn migrated(&self) -> BTreeSet<InstanceId> {
         self.lock().iter().map(|row| row.instance).collect()
@@ -116,10 +138,16 @@ impl EventState {
     /// Takes a lifecycle event (`virDomainEventType`) and its detail.
     fn lifecycle(&self, instance: InstanceId, event: c_int, detail: c_int) {
         self.note_crash(instance, event.cast_unsigned(), detail.cast_unsigned());
-        let is = |number: u32, of: c_int| c_int::try_from(number) == Ok(of);
-        if is(sys::VIR_DOMAIN_EVENT_STOPPED, event) {
+        self.note_migration(instance, event, detail);
+        if event.cast_unsigned() == sys::VIR_DOMAIN_EVENT_STOPPED {
             super::lock(&self.io_errors).remove(&instance);
+            // This comes last, because an inventory that waits for it then reads the rest.
+            super::lock(&self.transient).remove(&instance);
         }
+    }
+
+    fn note_migration(&self, instance: InstanceId, event: c_int, detail: c_int) {
+        let is = |number: u32, of: c_int| c_int::try_from(number) == Ok(of);
         let mut migrated = self.lock();
         let known = migrated.iter().position(|row| row.instance == instance);
         if is(sys::VIR_DOMAIN_EVENT_STOPPED, event) && is(sys::VIR_DOMAIN_EVENT_STOPPED_MIGRATED, detail) {

@@ -2,10 +2,11 @@
 
 use std::ffi::c_int;
 
-use quorumfence_machine::InstanceId;
+use quorumfence_machine::{GuestDetails, InstanceId, InstanceState};
+use tokio::time::{Instant, sleep};
 use virt::sys;
 
-use super::{EventState, MIGRATED_MAX};
+use super::{Domain, EVENT_DELAY_MAX, EventState, MIGRATED_MAX};
 
 const VM: InstanceId = InstanceId([1; 16]);
 
@@ -79,4 +80,40 @@ fn what_is_remembered_is_bounded() {
     let [oldest, last] = [0, MIGRATED_MAX].map(|number| InstanceId((number as u128).to_be_bytes()));
     let migrated = event_state.migrated();
     assert_eq!((migrated.len(), migrated.contains(&oldest), migrated.contains(&last)), (MIGRATED_MAX, false, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_inventory_waits_for_the_event_of_a_vanished_transient_guest_but_not_for_ever() {
+    let running = [Domain {
+        instance: VM,
+        name: "vm".into(),
+        state: InstanceState::Running,
+        definition: "<domain/>".into(),
+        ha_enabled: true,
+        priority: 0,
+        memory_mib: 64,
+        autostart: false,
+        details: GuestDetails { transient: true, ..GuestDetails::default() },
+    }];
+    let events = EventState::default();
+    events.catch_up(&running).await;
+    let late_event = async {
+        sleep(EVENT_DELAY_MAX / 2).await;
+        let (event, detail) = (sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_MIGRATED);
+        events.lifecycle(VM, event.cast_signed(), detail.cast_signed());
+    };
+    let inventory = async {
+        events.catch_up(&[]).await;
+        events.migrated()
+    };
+    let began = Instant::now();
+    assert_eq!(tokio::join!(inventory, late_event).0, [VM].into());
+    assert!(began.elapsed() < EVENT_DELAY_MAX);
+
+    // An event that is lost is awaited once.
+    events.catch_up(&running).await;
+    let began = Instant::now();
+    events.catch_up(&[]).await;
+    events.catch_up(&[]).await;
+    assert_eq!(began.elapsed(), EVENT_DELAY_MAX);
 }
