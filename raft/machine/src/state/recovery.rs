@@ -299,16 +299,7 @@ pub(super) fn complete_on_target(
     if records_homes && !guest.is_relocated() && guest.tracking.home.is_none() {
         *guest.tracking.home = Some(guest.owner.clone());
     }
-    let was_cancelled = guest.is_start_cancelled();
-    let requests = guest.tracking.requests.clone();
-    let Some(recovery) = guest.recovery.take() else { return Vec::new() };
-    guest.set_owner(assignment.host.clone(), assignment.token);
-    if was_cancelled {
-        // An operator's stop came too late to prevent the start. The change of owner has dropped that request, so it
-        // is put back for the new owner to carry out.
-        guest.tracking.requests = requests;
-    }
-    guest.state = InstanceState::Running;
+    let Some(recovery) = end_recovery_on(guest, &assignment.host, assignment.token) else { return Vec::new() };
     guest.started_at = Some(at);
     count_start(state, recovery.fence);
 
@@ -321,16 +312,34 @@ pub(super) fn complete_on_target(
 
 /// Completes the recovery of a guest that migrated from its target to `host` before the log learnt of its start.
 pub(super) fn complete_elsewhere(state: &mut State, at: LogIndex, id: InstanceId, host: &HostId) -> Vec<Event> {
+    // Older cluster versions forget an operator's stop here, and must replay unchanged.
+    let keeps_stop = state.guards_disks();
     let Some(guest) = state.instances.get_mut(&id) else { return Vec::new() };
-    let Some(recovery) = guest.recovery.take() else { return Vec::new() };
     let from = guest.owner.clone();
-    guest.set_owner(host.clone(), Token(at));
-    guest.state = InstanceState::Running;
+    let Some(recovery) = end_recovery_on(guest, host, Token(at)) else { return Vec::new() };
+    if !keeps_stop {
+        guest.drop_power_request();
+    }
     count_start(state, recovery.fence);
 
     let mut events = vec![Event::InstanceMoved { instance: id, from, to: host.clone() }];
     events.extend(finished_event(state, recovery.fence));
     events
+}
+
+/// Gives a guest in recovery to the host that runs it, and returns that recovery.
+fn end_recovery_on(guest: &mut Instance, host: &HostId, token: Token) -> Option<Recovery> {
+    let was_cancelled = guest.is_start_cancelled();
+    let requests = guest.tracking.requests.clone();
+    let recovery = guest.recovery.take()?;
+    guest.set_owner(host.clone(), token);
+    if was_cancelled {
+        // An operator's stop came too late to prevent the start. The change of owner has dropped that request, so it
+        // is put back for the new owner to carry out.
+        guest.tracking.requests = requests;
+    }
+    guest.state = InstanceState::Running;
+    Some(recovery)
 }
 
 fn count_start(state: &mut State, fence: Token) {

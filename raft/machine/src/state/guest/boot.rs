@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | the fence is proven | It was to start. | It counts as crashed, so that it is recovered. |
 //! | the fence is proven | It was to stop. | It counts as stopped, and stays down. |
+//! | the fence is proven | It was being live-migrated. | That request is dropped, so it explains no departure. |
 //! | a new boot is admitted | It is down, and has autostart. | `Autostart` starts it, even while disarmed. |
 //! | a new boot is admitted | It is down, and was to run. | `Restart` starts it once the cluster is armed. |
 //!
@@ -46,6 +47,9 @@ fn is_any_evacuation_under_way(state: &State) -> bool {
 /// Resolves the open requests of a host that was just fenced: a guest that was to start is recovered, and one that was
 /// to stop is not. This must run before the recoveries are opened, because they go by the states that it sets.
 pub(in crate::state) fn resolve_requests_of_fenced_host(state: &mut State, host: &HostId) {
+    if state.guards_disks() {
+        drop_live_migrations(state, host);
+    }
     let mut resolved = Vec::new();
     for guest in state.instances_of(host) {
         if guest.is_start_cancelled() {
@@ -66,6 +70,16 @@ pub(in crate::state) fn resolve_requests_of_fenced_host(state: &mut State, host:
         // A guest that has migrated away did not end with this host.
         if guest.state != InstanceState::Migrated {
             guest.state = new_state;
+        }
+    }
+}
+
+/// Drops the live migrations from a host that will never say whether they have succeeded.
+fn drop_live_migrations(state: &mut State, host: &HostId) {
+    let sent = state.instances_of(host).filter(|guest| guest.migration().is_some_and(|open| open.target_ready));
+    for id in Vec::from_iter(sent.map(|guest| guest.id)) {
+        if let Some(guest) = state.instances.get_mut(&id) {
+            guest.drop_power_request();
         }
     }
 }

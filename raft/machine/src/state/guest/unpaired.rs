@@ -59,6 +59,13 @@ impl State {
         (guest.token.0 <= sent.at && !guest.was_seen_since(sent.at)).then_some(&sent.to)
     }
 
+    /// Returns whether a guest has migrated away, and the host that may have it is not heard.
+    pub(crate) fn has_left_for_silent_host(&self, guest: &Instance) -> bool {
+        let target = self.sent_to(guest).and_then(|target| self.host(target));
+        guest.state == InstanceState::Migrated
+            && target.into_iter().chain(recovery::may_run_on(self, guest.id)).any(|host| !self.is_heard(host))
+    }
+
     /// Returns whether the cluster has ordered a guest's migration away from this host.
     pub(super) fn is_sent_from(&self, guest: &Instance, source: &HostId) -> bool {
         guest.owner == *source && self.sent_to(guest).is_some()

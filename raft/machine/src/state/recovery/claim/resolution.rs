@@ -9,6 +9,7 @@
 //! | The owner has not reported yet, and is not fenced.                           | stays open |
 //! | A stored inventory confirms that another host runs the guest.                | Moved      |
 //! | Some host may still run the guest.                                           | stays open |
+//! | The owner has yet to say whether the cluster's own migration took it away.   | stays open |
 //! | It was being migrated by hand, and nothing shows that it ever arrived.       | Ended      |
 //! | It was being migrated by hand, and the dead host had seen it arrive.         | Missing    |
 //! | The owner says that the guest migrated away, and some host has not reported. | stays open |
@@ -131,6 +132,9 @@ impl Claim<'_> {
         }
 
         // No host lists the guest.
+        if self.awaits_result_of_migration(state) {
+            return None;
+        }
         if self.may_have_gone_elsewhere(state) {
             // The dead host's copy may be left over, or its inventory from an earlier stay, while a later migration took the
             // guest out of the cluster (rule 90).
@@ -148,6 +152,12 @@ impl Claim<'_> {
             Arrival::Seen => Some(Resolution::Died(self.to_record())),
             Arrival::Uncertain => Some(Resolution::Ended),
         }
+    }
+
+    /// Returns whether the owner has been ordered to migrate the guest, and has not answered. That migration may have failed,
+    /// and one by hand may have taken the guest.
+    fn awaits_result_of_migration(&self, state: &State) -> bool {
+        state.guards_disks() && self.guest.migration().is_some_and(|migration| migration.target_ready)
     }
 
     /// Returns whether a migration may have taken the guest away that the cluster did not send to the dead host.

@@ -150,6 +150,50 @@ fn a_host_that_dies_with_an_unfinished_copy_has_lost_the_guest_only_if_the_clust
     }
 }
 
+/// Returns a site whose guest has left during an ordered migration to host2, which has died. Its source has not answered.
+fn with_an_unanswered_migration() -> Rig {
+    let mut rig = site();
+    rig.ok(request(drain::migrate(2, &[])));
+    drain::answer(&mut rig, 2, "");
+    send(&mut rig, 2, receiving(1));
+    send(&mut rig, 1, departed());
+    rig.fence(2);
+    repeat(&mut rig, 1, departed());
+    list_again(&mut rig, 3);
+    rig
+}
+
+#[test]
+fn an_order_explains_a_departure_only_once_its_source_has_seen_it_succeed() {
+    for failure in ["", "it has left while the agent was not watching"] {
+        let mut rig = with_an_unanswered_migration();
+        assert_eq!(first(&rig).recovery, None);
+        let token = first(&rig).tracking.requests[0].token;
+        let results = vec![RequestResult { instance: instance(1), token, failure: failure.into() }];
+        let details = Added(Some(Arc::new(HostDetails { results, ..HostDetails::default() })));
+        send(&mut rig, 1, AgentReport { details, ..departed() });
+        assert_eq!(first(&rig).recovery.is_some(), failure.is_empty());
+        assert_eq!(rig.state.may_have_left(first(&rig)), !failure.is_empty());
+    }
+
+    let mut rig = with_an_unanswered_migration();
+    rig.fence(1);
+    list_again(&mut rig, 3);
+    assert_eq!((first(&rig).state, &first(&rig).recovery), (Migrated, &None));
+    assert!(rig.state.may_have_left(first(&rig)));
+}
+
+#[test]
+fn a_stop_that_waits_for_a_guests_start_follows_that_guest_to_another_host() {
+    let mut rig = site();
+    let token = rig.fence(1);
+    let to = Destination::Host { host: host(3), boot: boot(3) };
+    rig.ok(Change::RecoveryPlan { token, moves: vec![Move { instance: instance(1), to }] });
+    rig.ok(request(GuestAction::Destroy));
+    pass_on(&mut rig);
+    assert_eq!((&first(&rig).recovery, first(&rig).requested_power()), (&None, Some(false)));
+}
+
 #[test]
 fn an_inventory_from_before_a_departure_by_hand_does_not_show_where_the_guest_has_died() {
     let mut rig = site();
