@@ -318,7 +318,9 @@ fn advise_person(state: &State, finding: Finding, guest: &Instance, cause: Outag
             "Look for it with 'virsh list' on the other hosts. If it runs nowhere, run {}, or {} to leave it down.";
         finding.advise(advice, [start, stop]).after(UNKNOWN_GRACE)
     } else if cause == OutageCause::LostInMigration && is_listed {
-        finding.advise("If 'virsh domstate --reason {id}' says there that the copy is paused or in post-copy, it is unfinished. End it with 'virsh destroy {id}', and run {}.", [start])
+        let advice = "If 'virsh domstate --reason {id}' says there that the copy is paused or in post-copy, it is \
+                      unfinished. End it with 'virsh destroy {id}', and run {}.";
+        finding.advise(advice, [start])
     } else if is_migration {
         let advice = "Look for it with 'virsh list', also on hosts outside the cluster. If it runs nowhere, run {}, or {} to \
                       leave it down. If it has left the cluster, run {}. If a host of the cluster runs it, repair that \

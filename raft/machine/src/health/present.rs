@@ -219,7 +219,9 @@ impl<'a> Builder<'a> {
         let has_been_down =
             self.state.outage_of(id).is_some_and(|outage| guest.is_none() || outage.cause == OutageCause::HostBoot);
         // A live migration or an ordinary start is under way (rule 59).
-        let is_in_transit = !has_been_down && finding.is_some_and(|finding| finding.deadline().is_some());
+        let is_in_transit = !has_been_down
+            && finding.is_some_and(|finding| finding.deadline().is_some())
+            && !guest.is_some_and(|guest| self.state.has_left_for_silent_host(guest));
         let exception = self.inputs.observations.cloud.exceptions.get(&id);
         let has_ended_with_host = guest.is_some_and(|guest| self.state.presence(guest) == Presence::Down);
         let is_down = incident.is_some() || has_ended_with_host || (finding.is_some() && !is_in_transit);

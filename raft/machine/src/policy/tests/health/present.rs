@@ -72,6 +72,22 @@ fn a_recovery_that_waits_for_the_target_of_a_migration_names_that_host() {
 }
 
 #[test]
+fn a_guest_that_has_migrated_away_is_in_transit_only_while_its_target_is_heard() {
+    let mut site = Site::new();
+    for (number, state) in [(3, InstanceState::Moving), (1, InstanceState::Migrated)] {
+        let mut report = Rig::list(number, &[FIRST]);
+        *report.details = Some(Arc::default());
+        report.instances[0].state = state;
+        *report.instances[0].details = Some(Arc::default());
+        site.rig.ok(Change::AgentReport { host: host(number), report });
+    }
+    let is_named = |site: &mut Site| words(site).0.contains("vm11");
+    assert!(!is_named(&mut site));
+    site.rig.vote_all(3, Verdict::CannotTell(Uncertainty::Waiting));
+    assert!(is_named(site.wait(2)));
+}
+
+#[test]
 fn a_disarmed_cluster_says_to_arm_it() {
     let mut site = Site::new();
     site.rig.ok(Change::Disarm { reason: "work".into() });
