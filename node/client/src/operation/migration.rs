@@ -92,7 +92,15 @@ impl Requested {
             if guest.owner != from && is_settled {
                 return Ok(Status::Moved { to: guest.owner });
             }
-            if guest.migration().is_none() && guest.state != InstanceState::Migrated {
+            if guest.owner != from && guest.recovery.is_some() {
+                let reason = format!(
+                    "{} has failed as the guest arrived, so it is being recovered; see 'quorumfence instance show {instance}'",
+                    guest.owner
+                );
+                return Ok(Status::Failed { to, reason });
+            }
+            let awaits_target = guest.state == InstanceState::Migrated && guest.tracking.failure.is_empty();
+            if guest.migration().is_none() && !awaits_target {
                 let known = Some(guest.tracking.failure.clone()).filter(|reason| !reason.is_empty());
                 let reason = known.unwrap_or_else(|| {
                     format!("the request was withdrawn; see 'quorumfence explain instance {instance}'")

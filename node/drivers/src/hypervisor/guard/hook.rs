@@ -329,7 +329,9 @@ impl<'a> Hook<'a> {
                 return Some(format!("{REFUSAL} {}: {}", self.name, leftover_advice(verdict, &guest, &move_here)));
             }
             StartVerdict::Elsewhere(host) => {
-                format!("it belongs to {host} and may be running there. To have it on this host, run '{move_here}'")
+                format!(
+                    "it belongs to {host} and may be running there. While {host} is up, '{move_here}' brings it here"
+                )
             }
             StartVerdict::Migrated => "it left this host by live migration and may be running elsewhere".into(),
             StartVerdict::Unknown => {
