@@ -26,7 +26,8 @@ use crate::observation::{GuestChange, Observation, Seen};
 /// is: it may come from a host that nobody knows of.
 ///
 /// From cluster version 7 on, a move by hand may have led out of the cluster (rule 90). So an instance is not owed either
-/// if it has been moved to a host that the log did not make its owner while it ran there.
+/// if its last move led to a host that the log did not make its owner while it ran there, unless the log has the success of
+/// its own order for that move.
 #[derive(Debug, Default)]
 pub struct Recovered {
     committed: Committed,
@@ -73,8 +74,8 @@ struct Instance {
     moved_to: Option<HostId>,
     /// Whether it was lost with that host.
     lost_on_its_way: bool,
-    /// The hosts that other hands have moved it to since its last ordered start, and that the log has not given it to.
-    unconfirmed_on: BTreeSet<HostId>,
+    /// The host that it has moved to last, until the log gives it to that host or has completed its own migration there.
+    unconfirmed_on: Option<HostId>,
     opted_out: bool,
     /// An operator asked to stop it, or to leave it down by switching evacuation off, and it has not started since.
     stopped_by_request: bool,
@@ -184,9 +185,9 @@ impl Recovered {
         row.moved_to = (is_by_hand && !is_known).then(|| host.clone());
         row.lost_on_its_way = false;
         if is_ordered {
-            row.unconfirmed_on.clear();
+            row.unconfirmed_on = None;
         } else if row.has_run && row.left.as_ref() != Some(host) {
-            row.unconfirmed_on.insert(host.clone());
+            row.unconfirmed_on = Some(host.clone());
         }
         (row.has_run, row.has_failed) = (true, false);
         row.runs_on.insert(host.clone());
@@ -229,8 +230,16 @@ impl Recovered {
         }
     }
 
+    fn follow_ordered_migrations(&mut self, event: &Event) {
+        if let Event::InstanceChanged { instance, what: GuestEvent::Done(GuestAction::Migrate(migration)), .. } = event
+        {
+            self.instances.entry(*instance).or_default().unconfirmed_on.take_if(|host| *host == migration.to);
+        }
+    }
+
     fn take(&mut self, event: &Event) {
         self.follow_open_stops(event);
+        self.follow_ordered_migrations(event);
         self.doubts_moves |= matches!(event, Event::ClusterUpgraded { version } if *version >= Version::GUARDS_DISKS);
         if let Event::InstanceRegistered { instance, name, .. } = event {
             self.names.insert(name.clone(), *instance);
@@ -244,7 +253,7 @@ impl Recovered {
             row.said_on = BTreeSet::from([host.clone()]);
             row.holder = Some(host.clone());
             row.parked = None;
-            row.unconfirmed_on.retain(|unconfirmed| unconfirmed != host || !row.runs_on.contains(host));
+            row.unconfirmed_on.take_if(|unconfirmed| unconfirmed == host && row.runs_on.contains(host));
             row.moved_to = row.moved_to.take().filter(|moved_to| moved_to != host);
         }
         if let Event::InstanceStray { instance, host, .. } = event {
@@ -374,7 +383,7 @@ impl Recovered {
                 || row.stopped_by_request
                 || row.is_left_down
                 || row.lost_on_its_way
-                || (self.doubts_moves && !row.unconfirmed_on.is_empty())
+                || (self.doubts_moves && row.unconfirmed_on.is_some())
                 || row.parked.is_some()
                 || row.holder.as_ref().is_some_and(|holder| self.is_unsettled(holder));
             if homes.is_empty() && !is_excused {
