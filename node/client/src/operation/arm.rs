@@ -104,10 +104,12 @@ pub fn first_reason(reason: &str, despite: Option<&str>, stops: &[String]) -> Re
 /// Returns why another Masakari keeps a disarmed cluster from being armed.
 async fn other_masakari(client: &mut Client) -> Option<String> {
     let Ok(Ok(findings)) = timeout(DOCTOR_TIMEOUT, read::findings(client, false)).await else {
-        let is_disarmed = !read::cluster(client).await.ok()?.armed;
-        let has_nova = read::segments(client, false).await.ok()?.iter().any(|segment| segment.platform.is_nova());
-        return (is_disarmed && has_nova)
-            .then(|| "the controllers did not say whether another Masakari covers these hosts".into());
+        let is_armed = read::cluster(client).await.is_ok_and(|cluster| cluster.armed);
+        let segments = read::segments(client, false).await;
+        if is_armed || segments.is_ok_and(|segments| segments.iter().all(|segment| !segment.platform.is_nova())) {
+            return None;
+        }
+        return Some("the controllers did not say whether another Masakari covers these hosts".into());
     };
     let mut blocking = findings?.into_iter().filter(|finding| finding.blocks_arming && finding.accepted.is_none());
     blocking.find(|finding| finding.code == Code::OtherMasakari.name()).map(|finding| finding.text)

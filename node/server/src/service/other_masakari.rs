@@ -1,6 +1,7 @@
 //! Asks whether another Masakari in Keystone's catalog covers this cluster's hosts (rule 84 in deploy/docs/safety.md).
 //!
 //! A question that times out or fails keeps the earlier answer. A Masakari that seems stopped counts as covering no host.
+//! While Keystone fails, the last answer stands, and without one it is not known whether there is such a Masakari.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_machine::State;
 use quorumfence_machine::health::ConnectionFacts;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::cloud_access::{INTERVAL, REQUEST_TIMEOUT, RETRY_INTERVAL};
 
@@ -48,28 +49,50 @@ impl OtherMasakari {
 
     /// Returns whether the question has ended within the limit.
     async fn ask(&self, nova: &Nova, limit: Duration) -> bool {
-        let Ok(listed) = timeout(limit, nova.other_masakari_segments()).await else {
+        let deadline = Instant::now() + limit;
+        let url = match timeout_at(deadline, nova.masakari_in_catalog()).await {
+            Ok(Ok(url)) => url,
+            Ok(Err(error)) => {
+                self.miss_catalog(error.with_causes());
+                return true;
+            }
+            Err(_) => {
+                self.miss_catalog("Keystone did not answer in time".into());
+                return false;
+            }
+        };
+        let Some(url) = url else {
+            self.take_answer(BTreeSet::new());
+            return true;
+        };
+        let Ok(listed) = timeout_at(deadline, nova.other_masakari_segments(&url)).await else {
             if self.last.borrow().answered_at.is_none_or(|at| at.elapsed() > RETRY_INTERVAL) {
                 self.last.send_modify(|last| last.failure = Some("no answer came in time".into()));
             }
             return false;
         };
         match listed {
-            Some(Ok(segments)) => {
+            Ok(segments) => {
                 let enabled = segments.iter().filter(|segment| segment.fields.enabled != Some(false));
-                let hosts =
-                    enabled.flat_map(|segment| &segment.fields.hosts).map(|host| host.name.to_ascii_lowercase());
-                self.last.send_replace(Knowledge {
-                    hosts: hosts.collect(),
-                    answered_at: Some(Instant::now()),
-                    failure: None,
-                });
+                let hosts = enabled.flat_map(|segment| &segment.fields.hosts);
+                self.take_answer(hosts.map(|host| host.name.to_ascii_lowercase()).collect());
             }
-            Some(Err(error)) => self.last.send_modify(|last| last.failure = Some(error.with_causes())),
-            // A failed login has a finding of its own.
-            None => {}
+            Err(error) => self.last.send_modify(|last| last.failure = Some(error.with_causes())),
         }
         true
+    }
+
+    fn take_answer(&self, hosts: BTreeSet<String>) {
+        self.last.send_replace(Knowledge { hosts, answered_at: Some(Instant::now()), failure: None });
+    }
+
+    /// A Keystone that fails has a finding of its own, so this adds one only if nothing is known.
+    fn miss_catalog(&self, why: String) {
+        self.last.send_modify(|last| {
+            if last.answered_at.is_none() {
+                last.failure = Some(why);
+            }
+        });
     }
 
     pub(super) fn known(&self) -> Knowledge {

@@ -69,8 +69,8 @@ pub(super) fn check_masakari(state: &State, connections: &super::ConnectionFacts
     } else if let Some(why) = &connections.masakari_failure {
         (
             format!("it is not known whether another Masakari in Keystone's catalog covers these hosts: {why}"),
-            "If it is only slow, try again in a few seconds. If it is gone, replace its entry with 'quorumfence \
-             openstack register'.",
+            "If Keystone or that Masakari is only slow, try again in a few seconds. If you have stopped that Masakari, \
+             replace its entry with 'quorumfence openstack register'.",
         )
     } else {
         return;

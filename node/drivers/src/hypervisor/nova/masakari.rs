@@ -66,24 +66,31 @@ struct Page<T> {
     rows: Vec<Row<T>>,
 }
 
-/// Returns whether an error shows that no other Masakari runs. A proxy answers 502 or 503 for an API that is stopped.
+/// Returns whether an error shows that no other Masakari runs. A proxy answers 502 or 503 for an API that is stopped. A
+/// Masakari that runs answers 503 too, when it cannot reach Keystone, and says so.
 fn shows_absence(error: &Error) -> bool {
     let is_refused = matches!(error, Error::Unreachable(_, http::Error::Connect(cause)) if cause.kind() == ErrorKind::ConnectionRefused);
-    let is_stopped =
-        matches!(error, Error::Status { status: StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE, .. });
+    let is_stopped = matches!(
+        error,
+        Error::Status { status: StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE, why, .. } if !why.blames_keystone
+    );
     is_refused || is_stopped || matches!(error, Error::NotMasakari(_))
 }
 
 impl Nova {
-    /// Lists the segments of another Masakari in the catalog; there are none if none runs. Returns `None` without a login.
-    pub async fn other_masakari_segments(&self) -> Option<Result<Vec<Row<Segment>>, LookupError>> {
+    /// Returns the address of a Masakari in Keystone's catalog, if that has one.
+    pub async fn masakari_in_catalog(&self) -> Result<Option<String>, LookupError> {
         match self.session.endpoint_of(SERVICE_TYPE).await {
-            Ok(url) => Some(match self.segments_at(&url).await {
-                Err(error) if shows_absence(&error) => Ok(Vec::new()),
-                listed => listed.map_err(LookupError::from),
-            }),
-            Err(Error::NoService(_)) => Some(Ok(Vec::new())),
-            Err(_) => None,
+            Err(Error::NoService(_)) => Ok(None),
+            found => Ok(Some(found?)),
+        }
+    }
+
+    /// Lists the segments of the Masakari at an address. There are none if none runs there, or if it is this product.
+    pub async fn other_masakari_segments(&self, url: &str) -> Result<Vec<Row<Segment>>, LookupError> {
+        match self.segments_at(url).await {
+            Err(error) if shows_absence(&error) => Ok(Vec::new()),
+            listed => Ok(listed?),
         }
     }
 
@@ -127,5 +134,21 @@ impl Nova {
             all.extend(rows);
         }
         Err(Error::Endless)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::messages::ErrorBody;
+    use super::*;
+
+    #[test]
+    fn a_proxy_without_a_backend_shows_absence_and_a_masakari_without_keystone_does_not() {
+        let answer = |body: &str| {
+            let why = ErrorBody::of(body.as_bytes());
+            Error::Status { url: String::new(), status: StatusCode::SERVICE_UNAVAILABLE, why }
+        };
+        assert!(shows_absence(&answer("<html><body><h1>503 Service Unavailable</h1></body></html>")));
+        assert!(!shows_absence(&answer(r#"{"message": "The Keystone service is temporarily unavailable."}"#)));
     }
 }

@@ -176,6 +176,8 @@ pub(super) struct Endpoint {
 pub(super) struct ErrorBody {
     pub(super) name: String,
     pub(super) message: String,
+    /// Whether the text names Keystone, as that of a service does which cannot check a token. Its format varies.
+    pub(super) blames_keystone: bool,
 }
 
 #[derive(Deserialize)]
@@ -187,7 +189,8 @@ impl ErrorBody {
     pub(super) fn of(body: &[u8]) -> Self {
         let explained = serde_json::from_slice::<BTreeMap<String, Explanation>>(body);
         let first = explained.ok().and_then(|named| named.into_iter().next());
-        first.map_or_else(Self::default, |(name, why)| Self { name, message: why.message })
+        let (name, message) = first.map(|(name, why)| (name, why.message)).unwrap_or_default();
+        Self { name, message, blames_keystone: String::from_utf8_lossy(body).contains("Keystone") }
     }
 }
 
