@@ -62,9 +62,11 @@ impl EventState {
     /// Waits for the events that say why transient domains have vanished from libvirt's list, which may be ahead of them.
     /// An inventory that merely omitted a guest would hide its departure from the controllers (rule 90).
     pub(super) async fn catch_up(&self, listed: &[Domain]) {
-        let all = BTreeSet::from_iter(listed.iter().map(|domain| domain.instance));
+        // The event may also have come while the last inventory was being taken.
+        let mut explained = &self.migrated() | &self.crashed();
+        explained.extend(listed.iter().map(|domain| domain.instance));
         let until = Instant::now() + EVENT_DELAY_MAX;
-        while !super::lock(&self.transient).is_subset(&all) && Instant::now() < until {
+        while !super::lock(&self.transient).is_subset(&explained) && Instant::now() < until {
             sleep(POLL).await;
         }
         let transient = listed.iter().filter(|domain| domain.details.transient && domain.state.is_here());

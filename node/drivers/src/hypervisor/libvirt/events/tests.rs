@@ -110,7 +110,14 @@ async fn an_inventory_waits_for_the_event_of_a_vanished_transient_guest_but_not_
     assert_eq!(tokio::join!(inventory, late_event).0, [VM].into());
     assert!(began.elapsed() < EVENT_DELAY_MAX);
 
+    // The event came before the list that still had the guest.
+    events.catch_up(&running).await;
+    let began = Instant::now();
+    events.catch_up(&[]).await;
+    assert!(began.elapsed().is_zero());
+
     // An event that is lost is awaited once.
+    let events = EventState::default();
     events.catch_up(&running).await;
     let began = Instant::now();
     events.catch_up(&[]).await;
