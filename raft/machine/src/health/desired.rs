@@ -335,7 +335,8 @@ fn advise_person(state: &State, finding: Finding, guest: &Instance, cause: Outag
         finding.advise(advice, [start, stop])
     };
     let Some(silent) = silent else { return finding };
-    finding.preface(&format!("{} last listed it, and must be heard again or fenced before it can start.", silent.id))
+    let silent = &silent.id;
+    finding.preface(&format!("It may be running on {silent}, which must be heard again or fenced before it can start."))
 }
 
 fn advise_on_failed_starts(state: &State, finding: Finding, guest: &Instance, outage: &GuestOutage) -> Finding {

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Finding, Findings, Inputs, Operation as Op, RESTART_GRACE, Subject, UNKNOWN_GRACE, desired};
 use crate::command::Parking;
 use crate::desired::OutageCause;
-use crate::event::Event;
-use crate::guest::{GuestAction, GuestEvent};
+use crate::guest::GuestAction;
 use crate::health::problems::{GuestProblem, ProblemKind};
 use crate::health::protection::{Assessment, Code};
 use crate::id::{HostId, InstanceId};
@@ -178,10 +177,7 @@ fn may_be_migrating(state: &State, guest: Option<&Instance>) -> bool {
     // The log does not know how a server of Nova came to a host.
     let Some(guest) = guest else { return true };
     let is_listed_twice = crate::state::may_run_on(state, guest.id).count() > 1;
-    let mut since_last_move = state.events_from(0).filter(|record| record.at > guest.token.0);
-    is_listed_twice
-        && !since_last_move
-            .any(|record| matches!(record.event, Event::InstanceChanged { instance, what: GuestEvent::StartedTwice, .. } if instance == guest.id))
+    is_listed_twice && !state.was_started_twice(guest)
 }
 
 fn has_pending_edits(guest: Option<&Instance>) -> bool {

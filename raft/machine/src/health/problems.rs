@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 use super::file_locks;
 use crate::command::Parking;
 use crate::desired::OutageCause;
+use crate::event::Event;
+use crate::guest::GuestEvent;
 use crate::id::{HostId, InstanceId};
 use crate::monitor::FaultKind;
 use crate::outcome::InstanceState;
@@ -19,6 +21,7 @@ use crate::state::{
     Host, Instance, Obstacle, Presence, RecoveryStage, State, pinned, recovery, storage_obstacle, store_needs,
 };
 use crate::store::StoreNeed;
+use crate::version::Version;
 
 /// A guest that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +80,7 @@ impl State {
         let mut problems = self.server_problems();
         for guest in self.instances() {
             let hosts = running_copies.get(&guest.id).map(Vec::as_slice).unwrap_or_default();
-            let runs_twice = why_running_twice(guest, hosts).or(double_writers.remove(&guest.id));
+            let runs_twice = self.why_running_twice(guest, hosts).or(double_writers.remove(&guest.id));
             let down = if !guest.ha_enabled {
                 None
             } else if hosts.is_empty() {
@@ -124,6 +127,33 @@ impl State {
             }
         }
         copies
+    }
+
+    /// Explains a guest that several hosts list as running.
+    fn why_running_twice(&self, guest: &Instance, hosts: &[&HostId]) -> Option<String> {
+        if hosts.len() < 2 {
+            return None;
+        }
+        // A host whose agent is not heard goes on listing a guest that has migrated away. The other copy is the only one.
+        let may_have_migrated = self.version() >= Version::NAMES_SECOND_STARTS && !self.was_started_twice(guest);
+        let silent = hosts.iter().filter(|host| self.host(host).is_some_and(|host| self.has_fallen_silent(host)));
+        if may_have_migrated && hosts.len() - silent.count() < 2 {
+            return None;
+        }
+        let names: Vec<&str> = hosts.iter().map(|host| host.as_str()).collect();
+        Some(format!("is running on {}; it belongs to {}", names.join(" and "), guest.owner))
+    }
+
+    /// Returns whether a host is up, and the controllers have voted on it and no longer hear its agent.
+    fn has_fallen_silent(&self, host: &Host) -> bool {
+        host.up_boot().is_some() && !host.votes.is_empty() && !self.is_heard(host)
+    }
+
+    /// Returns whether a second copy of a guest has booted since the guest last changed hands.
+    pub(super) fn was_started_twice(&self, guest: &Instance) -> bool {
+        self.events_from(0).filter(|record| record.at > guest.token.0).any(|record| {
+            matches!(record.event, Event::InstanceChanged { instance, what: GuestEvent::StartedTwice, .. } if instance == guest.id)
+        })
     }
 
     /// Explains a guest that its owner lists as migrating, although that migration has failed for good.
@@ -254,14 +284,6 @@ impl State {
         }
         first
     }
-}
-
-fn why_running_twice(guest: &Instance, hosts: &[&HostId]) -> Option<String> {
-    if hosts.len() < 2 {
-        return None;
-    }
-    let names: Vec<&str> = hosts.iter().map(|host| host.as_str()).collect();
-    Some(format!("is running on {}; it belongs to {}", names.join(" and "), guest.owner))
 }
 
 fn why_misconfigured(state: &State, guest: &Instance) -> Option<String> {

@@ -65,6 +65,20 @@ fn the_end_of_a_migration_is_no_double_run_unless_it_lasts_and_a_second_start_is
 }
 
 #[test]
+fn the_old_list_of_a_source_that_is_not_heard_shows_a_double_run_only_after_a_second_start() {
+    for booted in [false, true] {
+        let mut site = Site::new();
+        site.rig.vote_all(1, Verdict::CannotTell(Uncertainty::Waiting));
+        let mut report = Rig::list(3, &[FIRST]);
+        *report.details = Some(Arc::default());
+        *report.instances[0].details = Some(Arc::new(GuestDetails { booted, ..GuestDetails::default() }));
+        site.rig.ok(Change::AgentReport { host: host(3), report });
+        assert_eq!(site.wait(30).found(Code::RunsTwice).len(), usize::from(booted));
+        assert!(site.health().headline().contains("vm11"), "the guest must not pass for healthy");
+    }
+}
+
+#[test]
 fn a_guest_that_has_migrated_away_has_a_grace_unless_no_host_was_known_as_its_target() {
     for has_target in [false, true] {
         let mut site = Site::new();
