@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub use quorumfence_machine::{DEFAULT_URI, LiveOptions};
-use quorumfence_machine::{GuestAction, HostId, InstanceId, InstanceState, Migration, Millis};
+use quorumfence_machine::{GuestAction, HostId, Instance, InstanceId, InstanceState, Migration, Millis};
 use tokio::time::{Instant, sleep};
 
 use super::drain::plan::{self, Status};
@@ -92,12 +92,8 @@ impl Requested {
             if guest.owner != from && is_settled {
                 return Ok(Status::Moved { to: guest.owner });
             }
-            if guest.owner != from && guest.recovery.is_some() {
-                let reason = format!(
-                    "{} has failed as the guest arrived, so it is being recovered; see 'quorumfence instance show {instance}'",
-                    guest.owner
-                );
-                return Ok(Status::Failed { to, reason });
+            if guest.recovery.is_some() {
+                return Ok(Status::Failed { reason: why_recovered(&guest, &from, &to), to });
             }
             let awaits_target = guest.state == InstanceState::Migrated && guest.tracking.failure.is_empty();
             if guest.migration().is_none() && !awaits_target {
@@ -121,4 +117,14 @@ impl Requested {
             sleep(POLL).await;
         }
     }
+}
+
+/// Explains a migration that has ended in a recovery, because one of its hosts has failed.
+fn why_recovered(guest: &Instance, from: &HostId, to: &HostId) -> String {
+    let what = if guest.owner == *from {
+        format!("{from} has failed meanwhile. The guest is being recovered, unless it has reached {to} and runs there")
+    } else {
+        format!("{} has failed after the guest had arrived. The guest is being recovered", guest.owner)
+    };
+    format!("{what}; see 'quorumfence instance show {}'", guest.id)
 }

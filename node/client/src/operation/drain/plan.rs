@@ -162,7 +162,7 @@ impl Status {
             Self::Planned { to } => format!("{name} would move to {to}{copying}"),
             Self::Migrating { to } => format!("{name} is migrating to {to}{copying}"),
             Self::Moved { to } => format!("{name} is running on {to}"),
-            Self::Failed { to, reason } => format!("{name} did not move to {to}: {reason}"),
+            Self::Failed { to, reason } => format!("the move of {name} to {to} has failed: {reason}"),
             Self::Scheduled => format!("{name} would be live-migrated by Nova"),
             Self::Leaving => format!("{name} is being live-migrated by Nova"),
             Self::Blocked { reason } => format!("{name} cannot move: {reason}"),

@@ -330,7 +330,7 @@ impl<'a> Hook<'a> {
             }
             StartVerdict::Elsewhere(host) => {
                 format!(
-                    "it belongs to {host} and may be running there. While {host} is up, '{move_here}' brings it here"
+                    "it belongs to {host} and may be running there. If {host} is up and has it, '{move_here}' brings it here"
                 )
             }
             StartVerdict::Migrated => "it left this host by live migration and may be running elsewhere".into(),

@@ -160,7 +160,7 @@ fn left_unwatched(to: &HostId, is_over: &impl Fn() -> bool) -> Failure {
     while !is_over() && Instant::now() < until {
         thread::sleep(POLL);
     }
-    Failure::Refused(format!("it has left its host while the agent was not watching, and {to} has not reported it"))
+    Failure::Refused(format!("it has left its host while the agent was not watching, for {to} or for another host"))
 }
 
 /// Recognises the errors of a target that would refuse a cold start too. libvirt does not say which side has failed.
