@@ -176,7 +176,7 @@ pub(super) struct Endpoint {
 pub(super) struct ErrorBody {
     pub(super) name: String,
     pub(super) message: String,
-    /// Whether the text names Keystone, as that of a service does which cannot check a token. Its format varies.
+    /// Whether the body names Keystone. A service that cannot check a token does so, in JSON, HTML or plain text.
     pub(super) blames_keystone: bool,
 }
 
